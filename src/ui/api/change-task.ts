@@ -1,6 +1,7 @@
 /**
- * A change of a protected VirtualMachine's hardware that is under way. Its protection ends for it, so the VirtualMachine keeps what
- * was asked for and how it was protected, in an annotation: anybody can go on after a closed tab.
+ * A hardware change in progress on a protected VirtualMachine. Protection is removed for the change, so an annotation
+ * on the VirtualMachine stores the request and the previous protection settings: anyone can resume after a tab is
+ * closed.
  */
 import { z } from "zod";
 
@@ -11,9 +12,9 @@ const texts = z.record(z.string(), z.string());
 const changeTask = z.object({
   /** The fields of the form, see ui/core/hardware-change.ts. */
   fields: texts,
-  /** Whether the VirtualMachine has the new hardware, or the change was given up. */
+  /** True once the VirtualMachine has the new hardware, or the change was cancelled. */
   isChanged: z.boolean(),
-  /** The ProtectedVM that ends. */
+  /** The ProtectedVM that is removed for the change. */
   protection: z.object({
     name: z.string(),
     uid: z.string(),
@@ -25,7 +26,7 @@ const changeTask = z.object({
 
 export type ChangeTask = z.output<typeof changeTask>;
 
-/** Undefined for anything else: whoever may change the VirtualMachine may write there. */
+/** Returns undefined for invalid input: anyone who can edit the VirtualMachine can write the annotation. */
 export function parseChangeTask(text: string | undefined): ChangeTask | undefined {
   try {
     return changeTask.safeParse(JSON.parse(text ?? "")).data;

@@ -4,7 +4,7 @@
  *   listen: { host: 0.0.0.0, port: 8443 }
  *   address: https://twinrun.example.org       # as users type it; requests for any other name are refused
  *   tls: { certPath: /etc/twinrun/tls/tls.crt, keyPath: /etc/twinrun/tls/tls.key }
- *   clusters:                                  # where users may sign in, the first one first
+ *   clusters:                                  # where users may sign in, the first is the default
  *     - { name: berlin, caPath: /etc/twinrun/cluster/ca.crt, trustsOidc: true }      # the cluster of this pod
  *     - { name: hamburg, server: https://10.0.0.1:6443, caPath: /etc/twinrun/console/hamburg.crt }
  *   oidc:                                      # optional; for the clusters that have trustsOidc
@@ -25,11 +25,11 @@ const SCOPE_RULE = "one scope without spaces, such as groups";
 const MINUTES_RULE = "a number of minutes from 1 to 480";
 
 const oidc = z.strictObject({
-  issuer: httpsAddress("the issuer as the API server has it, such as https://login.example.org"),
+  issuer: httpsAddress("the issuer as configured on the API server, such as https://login.example.org"),
   clientId: z.string("the id of the client").min(1, "the id of the client"),
   /** Without it the console is a public client. */
   clientSecretPath: filePath.optional(),
-  /** Without it the public authorities are trusted. */
+  /** Defaults to the public CAs. */
   caPath: filePath.optional(),
   scopes: z
     .array(z.string(SCOPE_RULE).regex(/^[!#-[\]-~]+$/, SCOPE_RULE), "a list of scopes")
@@ -52,7 +52,7 @@ const consoleFields = z.strictObject({
         name: z
           .string("a name")
           .regex(/^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/, 'a name of at most 63 lower-case letters, digits and "-"'),
-        /** Without it the cluster of this pod is meant. */
+        /** Defaults to the cluster that this pod runs in. */
         server: httpsAddress("the address of an API server, such as https://10.0.0.1:6443").optional(),
         caPath: filePath,
         trustsOidc: z.boolean("true or false").default(false),
@@ -62,7 +62,7 @@ const consoleFields = z.strictObject({
     .min(1, "a list of at least one cluster")
     .refine(
       (clusters) => new Set(clusters.map(({ name }) => name)).size === clusters.length,
-      "must not name one twice",
+      "must not contain duplicate names",
     ),
   oidc: oidc.optional(),
   tokenSessionMinutes: z.int(MINUTES_RULE).min(1, MINUTES_RULE).max(480, MINUTES_RULE).default(60),
@@ -79,6 +79,6 @@ export const consoleConfig = consoleFields.refine(
 
 export type ConsoleConfig = z.output<typeof consoleConfig>;
 
-/** `subject` is the path of the file. Throws an InputFailure that names every mistake. */
+/** `subject` is the path of the file. Throws an InputFailure that lists every error. */
 export const parseConsoleConfig = (value: unknown, subject: string): ConsoleConfig =>
   parseInput(consoleConfig, value, subject);

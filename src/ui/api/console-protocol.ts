@@ -1,36 +1,36 @@
 /**
- * What the pages of the web console and its server say to each other.
+ * The protocol between the web console's frontend and its server.
  *
  *   POST /api/clusters   {}                       -> ConsoleClusters
  *   POST /api/sign-in    SignInRequest            -> SignInAnswer
  *   POST /api/renew      {}                       -> { renewInMs }, as in ConsoleClusters
  *   POST /api/sign-out   { cluster }              -> {}
- *   POST /api/call       CallRequest              -> the object, as the API server answers
+ *   POST /api/call       CallRequest              -> the object, as the API server returns it
  *   WebSocket /api/watch        each message in a WatchRequest, each message out a FeedMessage
- *   WebSocket /api/stream?...   with the fields of a ConsoleStreamRequest: the bytes of a guest's screen or serial line;
- *                               an empty message says that the guest is reached and the server is still there
+ *   WebSocket /api/stream?...   with the fields of a ConsoleStreamRequest: the bytes of a VM's VNC or serial console;
+ *                               an empty message is a heartbeat: the VM is connected and the server is alive
  *   WebSocket /api/transfer     an import or an export, see transfer-protocol.ts
  *
- * An answer that is no success is a ConsoleError. A page names kinds and objects, and never an address or a path.
+ * An error response is a ConsoleError. The frontend specifies kinds and object names, never a URL or a path.
  */
 import { z } from "zod";
 import { type ObjectMeta } from "../../api/object-meta.ts";
 import { SITE_NAME, SITE_NAME_RULE } from "../../api/site-credentials.ts";
 
-/** Every request carries it with the value 1: pages of other sites cannot send it. */
+/** CSRF protection: every request carries this header with the value 1, which other origins cannot send. */
 export const CONSOLE_HEADER = "x-twinrun";
-/** On a laptop it has the key of the session; there are no cookies, because any program on that host would get them. */
+/** Carries the session key of a local console. Cookies are not used, because any server on that host would receive them. */
 export const CONSOLE_KEY_HEADER = "x-twinrun-key";
-/** On a VirtualMachine whose hardware somebody has begun to change, for which its protection ends for a while. */
+/** Marks a VirtualMachine that is temporarily unprotected for a hardware change. */
 export const CHANGING_LABEL = "twinrun.dev/changing";
 export const WATCH_PROTOCOL = "watch.twinrun.dev";
 /** A browser cannot send headers with a WebSocket, so the key is offered as a protocol with this prefix. */
 export const KEY_PROTOCOL_PREFIX = "key.twinrun.dev.";
-/** The database in the browser that has unfinished imports and exports. */
+/** The IndexedDB database that stores unfinished imports and exports. */
 export const TRANSFER_STORE = "twinrun-transfers";
-/** The server says at least this often that it is there. */
+/** The server's heartbeat interval. */
 export const BEAT_MS = 1_000;
-/** The page to which an identity provider sends the browser back; no cluster of a configuration can have this name. */
+/** The OIDC redirect path. It is not a valid cluster name, so it cannot collide with one. */
 export const SIGNED_IN_PATH = "/_signed-in";
 
 /**
@@ -52,7 +52,7 @@ export const WATCHED_KINDS = [
 export type WatchedKind = (typeof WATCHED_KINDS)[number];
 
 const NAME_RULE = 'a name of at most 253 characters without "/", "\\" and "%"';
-/** A name becomes a part of a path, and must stay one part. */
+/** A name is used as a path segment, and must remain a single segment. */
 const name = z.string(NAME_RULE).regex(/^(?![.]{1,2}$)[^/\\%]{1,253}$/, NAME_RULE);
 const uid = z.string("a uid").min(1, "a uid").max(253, "a uid");
 const cluster = z.string("the name of a cluster").min(1, "the name of a cluster").max(1_024, "the name of a cluster");
@@ -64,11 +64,11 @@ const watchRequest = z.union([
     id,
     cluster,
     kind: z.enum(WATCHED_KINDS, WATCHED_KINDS.join(" or ")),
-    /** If no namespace is given, all namespaces are meant. */
+    /** Defaults to all namespaces. */
     namespace: name.optional(),
     /** Only the object of this name. */
     name: name.optional(),
-    /** For events: those of this one object, instead of those of all ProtectedVMs. */
+    /** For events: selects the events of this object instead of those of all ProtectedVMs. */
     regarding: z.strictObject({ kind: name, name }).optional(),
   }),
   z.strictObject({ tag: z.literal("stop"), id }),
@@ -79,17 +79,18 @@ export type ShownObject = { readonly apiVersion: string; readonly kind: string; 
 
 export type FeedMessage =
   | { readonly tag: "beat" }
-  /** A part of all objects there are; with the last part, whatever was there before and is not among them is gone. */
+  /** One batch of a full list. After the last batch, cached objects that were not listed are deleted. */
   | { readonly tag: "listed"; readonly id: number; readonly objects: readonly ShownObject[]; readonly isLast: boolean }
   | { readonly tag: "changed" | "deleted"; readonly id: number; readonly object: ShownObject }
-  /** The API server does not answer; the console's server tries again, and lists anew. */
+  /** The API server is unreachable. The console server retries and relists. */
   | { readonly tag: "away"; readonly id: number; readonly says: string }
-  /** The watch has ended: the user may not, is not signed in, or there is nothing of that kind. */
+  /** The watch has ended: the user lacks permission or is not signed in, or the kind does not exist. */
   | ({ readonly tag: "refused"; readonly id: number } & ConsoleError);
 
+/** `says` is the error message. */
 export type ConsoleError = { readonly code: string; readonly says: string };
 
-/** The most lines of each container in a support bundle, which is in the server's memory several times while it is made. */
+/** The log line limit per container in a support bundle. The server holds several copies of a bundle while creating it. */
 export const BUNDLE_LINES_MAX = 2_000;
 const TAIL_RULE = `a whole number from 1 to ${BUNDLE_LINES_MAX}`;
 
@@ -124,7 +125,7 @@ const callRequest = z.discriminatedUnion("verb", [
     name,
     uid,
   }),
-  /** The choices of a form. Answers a Known list, because a form works without them. */
+  /** Lists the options for a form field. Returns a Known list, because the form also works without them. */
   z.strictObject({
     verb: z.literal("list"),
     cluster,
@@ -138,7 +139,7 @@ const callRequest = z.discriminatedUnion("verb", [
     namespace: name,
     name,
   }),
-  /** Doctor's findings, `{ groups }`: of a ProtectedVM that is not made yet, else of the cluster and its protected VMs. */
+  /** Returns doctor's findings as `{ groups }`: for a draft ProtectedVM, or else for the cluster and its protected VMs. */
   z.strictObject({
     verb: z.literal("examine"),
     cluster,
@@ -147,7 +148,7 @@ const callRequest = z.discriminatedUnion("verb", [
     name: name.optional(),
     draft: json.optional(),
   }),
-  /** Answers a SupportBundle, of the cluster and the protected VMs that `examine` would look at. */
+  /** Returns a SupportBundle for the cluster and the protected VMs that the verb "examine" would check. */
   z.strictObject({
     verb: z.literal("bundle"),
     cluster,
@@ -157,18 +158,20 @@ const callRequest = z.discriminatedUnion("verb", [
     sinceSeconds: z.int("a number of seconds").min(1, "a number of seconds").optional(),
     tailLines: z.int(TAIL_RULE).min(1, TAIL_RULE).max(BUNDLE_LINES_MAX, TAIL_RULE).optional(),
   }),
-  /** Answers `{ manifest }`, the YAML of a Secret for another site; without it while the operator has not issued it. */
+  /** Returns `{ manifest }`, the YAML of a Secret for another site, or `{}` until the operator has issued it. */
   z.strictObject({
     verb: z.literal("credentials"),
     cluster,
     systemNamespace: name,
     site: z.string(SITE_NAME_RULE).regex(SITE_NAME, SITE_NAME_RULE),
-    /** What the Secret is called at the other site. */
+    /** The Secret's name at the other site. */
     secretName: name.optional(),
   }),
-  /** Answers a Known IncidentReport. */
+  /** Returns a Known IncidentReport. */
   z.strictObject({ verb: z.literal("incidents"), cluster, systemNamespace: name }),
-  /** These two answer `{ says }`. An incident is a word on the watchdog's command line, so it must not look like a flag. */
+  /**
+   * These two return a message as `{ says }`. The incident is passed as a watchdog argument, so it must not look like a flag.
+   */
   z.strictObject({
     verb: z.literal("acknowledge"),
     cluster,
@@ -191,18 +194,18 @@ const streamRequest = z.strictObject({
   takesOver: z.stringbool("true or false").optional(),
 });
 export type ConsoleStreamRequest = z.output<typeof streamRequest>;
-/** A stream that was refused is closed with this and the status of the API server's answer, such as 4409. */
+/** The close code of a refused stream is this base plus the API server's HTTP status, such as 4409. */
 export const STREAM_REFUSED = 4_000;
 
 const TOKEN_RULE = "a token without spaces, as `kubectl create token` prints it";
 const PATH_RULE = "a path within the console";
-/** Each way to sign in has a field that no other way has. */
+/** Each sign-in method is identified by a field that is unique to it. */
 const signInRequests = {
   token: z.strictObject({ cluster, token: z.string(TOKEN_RULE).regex(/^[\w.~+/=-]{1,8192}$/, TOKEN_RULE) }),
   ticket: z.strictObject({ ticket: z.string("a ticket").regex(/^[\w-]{1,128}$/, "a ticket") }),
-  /** Begins at the identity provider. A second slash or a backslash would lead the browser to another site afterwards. */
+  /** Starts the OIDC flow. A second slash or a backslash would allow an open redirect. */
   returnTo: z.strictObject({ cluster, returnTo: z.string(PATH_RULE).regex(/^\/(?!\/)[!-[\]-~]{0,2000}$/, PATH_RULE) }),
-  /** The query with which the provider has sent the browser back. */
+  /** The query string of the provider's redirect. */
   answer: z.strictObject({ answer: z.string("a query").max(8_192, "a query of at most 8192 characters") }),
 } as const;
 export type SignInRequest = z.output<(typeof signInRequests)[keyof typeof signInRequests]>;
@@ -211,7 +214,7 @@ export type SignInAnswer = { readonly key?: string; readonly address?: string; r
 const signOutRequest = z.strictObject({ cluster });
 
 export type ConsoleClusters = {
-  /** How a user signs in: with a token for each cluster, or by opening the address that the command has printed. */
+  /** The sign-in method: a token for each cluster, or the URL that the command printed. */
   readonly signsInWith: "token" | "address";
   readonly clusters: readonly {
     readonly name: string;
@@ -219,7 +222,7 @@ export type ConsoleClusters = {
     /** The host of the identity provider, if the cluster trusts one. */
     readonly provider?: string | undefined;
   }[];
-  /** When the page has to ask for a new token of the provider; 0 if that is due. */
+  /** Time until the page must request a token renewal; 0 if one is due. */
   readonly renewInMs?: number | undefined;
   /** The cluster to show first. */
   readonly current: string | undefined;

@@ -1,17 +1,17 @@
 /**
- * Import and export in the web console: what a page and the server say to each other over the WebSocket /api/transfer.
+ * The web console's import and export protocol, between a page and the server over the WebSocket /api/transfer.
  *
  * The page opens the images and writes the exported files. The server runs the steps of `kubectl twinrun import` and `export` with
- * the user's credentials, and asks the page for the blocks of raw disks, or gives it blocks. It keeps no file and opens no image.
+ * the user's credentials, and reads raw disk blocks from the page or sends them to it. It stores no file and opens no image.
  *
  *   1. The page sends a TransferRequest.
- *   2. The server sends TransferMessages. The page answers each BlockQuestion with `{ "tag": "answer" }`, in the order asked.
+ *   2. The server sends TransferMessages. The page answers each BlockQuestion with `{ "tag": "answer" }`, in order.
  *   3. The server ends with `done` or `failed`.
  *
  * Messages are JSON. Content goes before the message that it belongs to, as binary messages of at most CONTENT_PART_BYTES and
- * together at most a block: hashes or a block before an answer, a block before `write`. So a slow line does not look dead.
+ * together at most a block: hashes or a block before a response, a block before `write`. So a slow link does not look dead.
  *
- * Closing the socket is the command line's ^C. The same request on a new socket, to any replica, goes on with what has not arrived.
+ * Closing the socket is equivalent to ^C in the CLI. The same request on a new socket, to any replica, resumes the transfer.
  */
 import { z } from "zod";
 import { type ConsoleError } from "./console-protocol.ts";
@@ -40,10 +40,10 @@ const FLAGS = [
   "image",
   "pull-secret",
 ] as const;
-/** The fields of the page, by the names of the flags that they stand for. */
+/** The form fields, keyed by the corresponding CLI flag. */
 const texts = z.partialRecord(z.enum(FLAGS), text);
 
-/** What the page has read in an OVF. The user could give all of it by hand, too. */
+/** The VM description that the page parsed from an OVF. The user could also enter all of it manually. */
 const machine = z.strictObject({
   name: text.optional(),
   cores: count.optional(),
@@ -68,7 +68,9 @@ const disk = z.strictObject({
 
 const importRequest = z.strictObject({
   tag: z.literal("import"),
-  /** Each step includes those before it: `check` makes nothing, `copy` fills the volumes, and `protect` makes the ProtectedVM. */
+  /**
+   * Each step includes the previous ones: `check` is a dry run, `copy` fills the volumes, `protect` creates the ProtectedVM.
+   */
   step: z.enum(["check", "copy", "protect"], "check, copy or protect"),
   cluster: text,
   namespace,
@@ -76,7 +78,7 @@ const importRequest = z.strictObject({
   cpus: count.optional(),
   mode: text.optional(),
   isOverwriting: yesOrNo,
-  /** Makes one volume and no machine, as for an ISO. */
+  /** Creates one volume and no VM, for example for an ISO. */
   isVolumeOnly: yesOrNo,
   template: z.strictObject({ name: text, content: z.unknown() }).optional(),
   machine: machine.optional(),
@@ -91,7 +93,7 @@ const exportRequest = z.strictObject({
   name: z.string("a name").regex(/^[a-z0-9][-.a-z0-9]{0,252}$/, "a name"),
   texts,
   isOva: yesOrNo,
-  /** The user has confirmed that a guest that runs is paused. */
+  /** The user has confirmed pausing a running VM. */
   isLive: yesOrNo,
   /** The connection broke while this export had the guest paused, perhaps because the server died. */
   wasPaused: yesOrNo,
@@ -102,7 +104,7 @@ export type ImportRequest = z.output<typeof importRequest>;
 export type ExportRequest = z.output<typeof exportRequest>;
 export type TransferRequest = ImportRequest | ExportRequest;
 
-/** `disk` is its place in the list of an import, or its name in an export. */
+/** `disk` is the disk's index in the list of an import, or its name in an export. */
 export type BlockQuestion = { readonly disk: string; readonly diskBytes: number; readonly offset: number } & (
   | { readonly tag: "hash"; readonly count: number }
   | { readonly tag: "read"; readonly bytes: number }
@@ -112,7 +114,7 @@ export type BlockQuestion = { readonly disk: string; readonly diskBytes: number;
 export type ImportResult = {
   /** The name of the ProtectedVM, or of the only volume. */
   readonly name: string;
-  /** All objects that the import makes. */
+  /** All objects that the import creates. */
   readonly objects: readonly object[];
   readonly notes: readonly string[];
 };
@@ -120,9 +122,9 @@ export type ImportResult = {
 export type ExportResult = {
   /** `bytes` is known after the copy. */
   readonly disks: readonly { readonly disk: string; readonly bytes: number }[];
-  /** What has to be confirmed, if the guest runs. */
+  /** The confirmation that is required if the VM is running: its prompt (`asks`) and details (`explains`). */
   readonly question?: { readonly asks: string; readonly explains: readonly string[] };
-  /** The description of the machine for the OVF. */
+  /** The description of the VM for the OVF. */
   readonly machine: {
     readonly name: string;
     readonly cores: number;
@@ -142,8 +144,8 @@ export type TransferMessage =
   | TransferNews
   | BlockQuestion
   | { readonly tag: "done"; readonly result: ImportResult | ExportResult }
-  /** `isPassing`: the same request may succeed a moment later. */
+  /** `isPassing` marks a transient error: a retry may succeed. */
   | ({ readonly tag: "failed"; readonly isPassing: boolean } & ConsoleError);
 
-/** What a page sends after its request. A beat tells that a page is there while it has nothing to answer yet. */
+/** A message from the page after its request. "beat" is a heartbeat, sent while no response is ready. */
 export type PageMessage = { readonly tag: "answer" | "beat" };

@@ -1,13 +1,13 @@
 /**
- * Visitors, and the credentials with which their requests go to the API servers. The console has none: a visitor who is not known
- * here gets nothing, and there is nobody to fall back to.
+ * Authentication of console users, and the credentials for their API server requests. The console has no credentials of
+ * its own, so an unauthenticated user gets no access.
  */
 import { type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
 import { type ConsoleClusters, type SignInRequest } from "../api/console-protocol.ts";
 import { type AccessSource } from "../../platform/kube/access.ts";
 import { Failure } from "../../lib/failure.ts";
 
-/** Is shown to the user; `status` is that of the HTTP answer. */
+/** An error that is shown to the user. `status` is the HTTP status. */
 export class ConsoleRefusal extends Failure<{ readonly code: string; readonly status: number }> {}
 
 export const refuse = (status: number, code: string, says: string): ConsoleRefusal =>
@@ -21,9 +21,11 @@ export type SignedIn = { readonly body: object; readonly headers: OutgoingHttpHe
 
 export interface Visitors {
   listClusters(request: IncomingMessage): Promise<ConsoleClusters>;
-  /** The visitor's own access. Throws a {@link ConsoleRefusal}. */
+  /** Returns the user's own credentials. Throws a {@link ConsoleRefusal}. */
   findAccess(request: IncomingMessage, cluster: string): AccessSource;
-  /** Calls `onEnd` when a session of the request ends, and returns the way to end that. Undefined if the request has none. */
+  /**
+   * Calls `onEnd` when one of the request's sessions ends. Returns an unsubscribe function, or undefined without a session.
+   */
   followSessions(request: IncomingMessage, onEnd: () => void): (() => void) | undefined;
   /** This and the next two throw a {@link ConsoleRefusal}. */
   signIn(request: IncomingMessage, asked: SignInRequest): Promise<SignedIn>;

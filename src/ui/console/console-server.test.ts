@@ -78,7 +78,7 @@ const change = (cluster = "berlin"): object => ({
   patch: { metadata: { annotations: { asked: "yes" } } },
 });
 
-describe("who may ask", () => {
+describe("authentication", () => {
   test("a request reaches the API server with the user's token and none of the browser's headers", async () => {
     const cookie = await signIn();
     api.requests.length = 0;
@@ -101,7 +101,7 @@ describe("who may ask", () => {
     ]);
   });
 
-  test("without a session nothing is passed on, and a wrong token makes none", async () => {
+  test("nothing is forwarded without a session, and an invalid token creates no session", async () => {
     expect((await ask("/api/call", ownHeaders, change())).status).toBe(401);
     expect(api.requests).toEqual([]);
     const { status, headers, body } = await ask("/api/sign-in", ownHeaders, { cluster: "berlin", token: "wrong" });
@@ -109,7 +109,7 @@ describe("who may ask", () => {
     expect(JSON.parse(body)).toMatchObject({ says: textWith("berlin") });
   });
 
-  test("a session is for one cluster, and ends with the key that has sealed it", async () => {
+  test("a session is valid for one cluster, and only with the key that encrypted it", async () => {
     const cookie = await signIn();
     const moved = cookie.replace("berlin", "hamburg");
     expect((await ask("/api/call", { ...ownHeaders, cookie: moved }, change("hamburg"))).status).toBe(401);
@@ -120,7 +120,7 @@ describe("who may ask", () => {
     expect((await ask("/api/call", { ...ownHeaders, cookie }, change())).status).toBe(200);
   });
 
-  test("a page of another site cannot ask, not even with the cookie", async () => {
+  test("a cross-origin request is refused, even with the cookie", async () => {
     const cookie = await signIn();
     expect((await ask("/api/call", { cookie }, change())).status).toBe(403);
     expect((await ask("/api/call", { ...ownHeaders, cookie, origin: "http://another.test" }, change())).status).toBe(
@@ -129,13 +129,13 @@ describe("who may ask", () => {
     expect((await ask("/api/call", { ...ownHeaders, cookie, host: "another.test" }, change())).status).toBe(421);
   });
 
-  test("signing out takes the cookie away", async () => {
+  test("signing out clears the cookie", async () => {
     const { headers } = await ask("/api/sign-out", ownHeaders, { cluster: "berlin" });
     expect(headers["set-cookie"]?.[0]).toMatch(/^__Host-twinrun-berlin=; Max-Age=0;/);
   });
 });
 
-describe("what may be asked", () => {
+describe("request validation", () => {
   test("a request names a cluster and an object, and cannot lead elsewhere", async () => {
     const cookie = await signIn();
     api.requests.length = 0;
@@ -157,7 +157,7 @@ describe("what may be asked", () => {
       expect((await ask("/api/call", { ...ownHeaders, cookie }, body)).status).toBeGreaterThanOrEqual(400);
     }
     expect(api.requests).toEqual([]);
-    // A name is one part of the path.
+    // A name is a single path segment.
     for (const part of [`../../../..//${elsewhere}/x`, "..", ".", "a%2fb", "a\\b"]) {
       for (const field of ["name", "namespace"]) {
         const { status, body } = await ask("/api/call", { ...ownHeaders, cookie }, { ...change(), [field]: part });
@@ -173,7 +173,7 @@ describe("what may be asked", () => {
     expect(heard).toBe(0);
   });
 
-  test("a mistake is told with the field, and a request has a limit", async () => {
+  test("a validation error names the field, and the request size is limited", async () => {
     const cookie = await signIn();
     const { status, body } = await ask("/api/sign-out", { ...ownHeaders, cookie }, { cluster: 7 });
     expect({ status, body }).toMatchObject({ status: 400, body: expect.stringContaining("cluster") });
@@ -181,7 +181,7 @@ describe("what may be asked", () => {
     expect((await ask("/api/call", { ...ownHeaders, cookie }, long)).status).toBe(413);
   });
 
-  test("pages load nothing from elsewhere, stand in no frame, and no path leads out of them", async () => {
+  test("pages load no external content, cannot be framed, and allow no path traversal", async () => {
     const { status, headers } = await ask("/berlin/machines/shop/web", {});
     expect(status).toBe(200);
     expect(headers).toMatchObject({ "x-content-type-options": "nosniff", "referrer-policy": "no-referrer" });
@@ -196,7 +196,7 @@ function openSocket(headers: Headers, protocols: readonly string[] = [WATCH_PROT
   return new WebSocket(`ws://127.0.0.1:${port}/api/watch`, [...protocols], { headers });
 }
 
-/** Everything that a socket has said, from its first message on. */
+/** Collects all messages of a socket, starting with the first. */
 function collect(socket: WebSocket): FeedMessage[] {
   const messages: FeedMessage[] = [];
   socket.on("message", (data: Buffer) => {
@@ -205,7 +205,7 @@ function collect(socket: WebSocket): FeedMessage[] {
   return messages;
 }
 
-/** Waits for as long as the test may take. */
+/** Polls until the test times out. */
 async function findOne(find: () => unknown): Promise<void> {
   while (find() === undefined) {
     await new Promise((resolve) => setTimeout(resolve, 10));
@@ -225,7 +225,7 @@ describe("watches", () => {
     }
   });
 
-  test("one socket tells of all objects, of each change, and of what the user may not see", async () => {
+  test("one socket reports all objects, each change, and forbidden watches", async () => {
     const cookie = await signIn();
     const socket = openSocket({ cookie, origin: server.address });
     const messages = collect(socket);
@@ -247,14 +247,14 @@ describe("watches", () => {
       code: "Forbidden",
       says: expect.stringContaining('"anna" cannot GET nodes'),
     });
-    // Signed in to one cluster, she is a stranger in the other.
+    // A session for one cluster does not authenticate the user in the other.
     watch(3, "hamburg", "ProtectedVM");
     await findOne(() => messages.find((each) => each.tag === "refused" && each.id === 3));
     expect(messages.at(-1)).toMatchObject({ code: "Unauthorized", says: textWith("hamburg") });
     socket.close();
   });
 
-  test("an API server that goes away and comes back is told of, and watched again", async () => {
+  test("an API server outage is reported, and the watch resumes afterwards", async () => {
     const messages: FeedMessage[] = [];
     const stopping = new AbortController();
     const first = await PlayedApiServer.open({ "annas-token": "anna" });
@@ -331,8 +331,8 @@ describe("watches", () => {
   });
 });
 
-describe("a console on a laptop", () => {
-  test("lets in who has the printed address, keeps the credentials, and sets no cookie", async () => {
+describe("a local console", () => {
+  test("admits a user with the printed URL, does not expose the credentials, and sets no cookie", async () => {
     const access = { server: api.url, tls: {}, headers: { authorization: "Bearer annas-token" } };
     const source = { read: () => Promise.resolve(access), forget: () => undefined };
     const visitor = new LocalAuthenticator({

@@ -1,11 +1,11 @@
 /**
- * The web console's server: hands out the pages, and carries out what they ask for with the visitor's own credentials.
+ * The web console's server: serves the frontend, and executes its requests with the user's own credentials.
  *
- * Who may ask, besides having to be signed in (authenticator.ts):
- *   - The Host must be the console's own name: a name of somebody else that leads here is refused (421).
+ * Checks in addition to authentication (authenticator.ts):
+ *   - The Host must be the console's own name, which prevents DNS rebinding (421).
  *   - Every request must have the header x-twinrun, which no page of another site can send, and no foreign Origin.
  *   - A WebSocket, which needs no header, must have the console's own Origin.
- * No header of a request is passed on, and no header of an API server's answer is returned.
+ * No headers are forwarded, either to or from an API server.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { createServer as createSecureServer, type Server as SecureServer } from "node:https";
@@ -35,7 +35,7 @@ export type ConsoleServerOptions = {
   readonly port: number;
   /** The address that users type; by default http://HOST:PORT. */
   readonly address?: string;
-  /** Without a certificate the server speaks plain HTTP, which is only for this computer. */
+  /** Without a certificate the server uses plain HTTP, which is only suitable for localhost. */
   readonly tls?: ConsoleTls;
   readonly visitors: Visitors;
   readonly files: PageFiles;
@@ -45,9 +45,9 @@ export type ConsoleServerOptions = {
 
 const BODY_LENGTH_MAX = 256 * 1024;
 const MESSAGE_LENGTH_MAX = 4_096;
-/** What a person types or pastes at once. */
+/** The limit for input that a user types or pastes at once. */
 const TYPED_LENGTH_MAX = 1024 * 1024;
-/** Room for the cookies of several clusters. */
+/** Large enough for the cookies of several clusters. */
 const HEADER_BYTES_MAX = 64 * 1024;
 /** Long enough for a page to learn that it has to sign in. */
 const STRANGER_MS = 5_000;
@@ -56,7 +56,7 @@ const TIMEOUT_MS = 30_000;
 
 const COMMON_HEADERS = { "x-content-type-options": "nosniff", "referrer-policy": "no-referrer" };
 
-/** The key of a laptop is offered as a protocol, too, and is not repeated. */
+/** A local console's key is also offered as a subprotocol, and must not be echoed. */
 const chooseProtocol = (offered: ReadonlySet<string>): string | false =>
   [...offered].find((each) => !each.startsWith(KEY_PROTOCOL_PREFIX)) ?? false;
 
@@ -136,7 +136,7 @@ export class ConsoleServer {
     const { url = "/", method } = request;
     try {
       if (url === "/healthz") {
-        response.end("ok\n"); // A kubelet asks by the pod's address.
+        response.end("ok\n"); // The kubelet probes by pod IP.
         return;
       }
       this.#assertOwnHost(request);
@@ -156,10 +156,10 @@ export class ConsoleServer {
     const { headers, method, url = "" } = request;
     const isForeign = headers.origin !== undefined && headers.origin !== this.#address;
     if (headers[CONSOLE_HEADER] !== "1" || isForeign) {
-      throw refuse(403, "ForeignPage", "only the console's own pages may ask");
+      throw refuse(403, "ForeignPage", "cross-origin requests are not allowed");
     }
     if (method !== "POST") {
-      throw refuse(405, "WrongMethod", "it has to be asked for with POST");
+      throw refuse(405, "WrongMethod", "the method must be POST");
     }
     const left = new AbortController();
     response.once("close", () => {
@@ -205,7 +205,7 @@ export class ConsoleServer {
     }
     const { status, code } =
       error instanceof ConsoleRefusal ? error.detail : { status: isExpected ? 400 : 500, code: "Failed" };
-    const says = isExpected ? error.message : "the console has a fault; its log says more";
+    const says = isExpected ? error.message : "internal error; see the console server's log";
     response
       .writeHead(status, { "content-type": "application/json", "cache-control": "no-store" })
       .end(JSON.stringify({ code, says }));
@@ -236,11 +236,11 @@ export class ConsoleServer {
     }
   }
 
-  /** A WebSocket lasts as long as its page answers and its sessions last. The page connects again with the cookie it has by then. */
+  /** Closes the WebSocket when the page stops responding or a session ends. The page reconnects with its current cookie. */
   #keep(client: WebSocket, request: IncomingMessage): void {
     const end = (): void => {
       client.close(STREAM_CLOSES.stops, "the session has ended");
-      client.terminate(); // A client that leaves the goodbye unanswered could otherwise go on sending.
+      client.terminate(); // A client that ignores the close frame could otherwise keep sending.
     };
     const unfollow = this.#options.visitors.followSessions(request, end);
     if (unfollow !== undefined) {
@@ -269,7 +269,7 @@ export class ConsoleServer {
   }
 }
 
-/** The way is chosen first, so that a mistake is told with its field. */
+/** Selects the sign-in method first, so that a validation error names the field. */
 function parseSignIn(body: unknown): SignInRequest {
   const ways = consoleRequests.signInRequests;
   const [, schema = ways.token] =

@@ -1,10 +1,10 @@
 /**
- * The ends of sessions, as far as this replica knows them: it refuses the cookie of a user who has signed out here, and ends the
- * WebSockets that were opened with a session when that session or its token ends.
+ * Session revocation, local to this replica. It rejects the cookie of a user who signed out here, and closes a
+ * session's WebSockets when the session or its token expires.
  */
 import { type UserSession } from "./session-times.ts";
 
-/** Beyond this the oldest is forgotten, whose token has most likely ended. */
+/** Above this limit the oldest entry is evicted; its token has most likely expired. */
 const REMEMBERED_MAX = 10_000;
 
 type Follower = { readonly ids: readonly string[]; readonly onEnd: () => void };
@@ -30,7 +30,7 @@ export class EndedSessions {
     }
   }
 
-  /** Calls when the first of the sessions cannot be used any more. Returns the way to end that. */
+  /** Calls `onEnd` when the first of the sessions becomes invalid. Returns an unsubscribe function. */
   follow(sessions: readonly UserSession[], onEnd: () => void): () => void {
     const follower = { ids: sessions.map(({ id }) => id), onEnd };
     const timer = setTimeout(onEnd, Math.min(...sessions.map(({ tokenUntilMs }) => tokenUntilMs)) - Date.now());

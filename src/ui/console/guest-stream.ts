@@ -1,11 +1,12 @@
 /**
- * The screen or the serial line of a guest, between the browser's WebSocket and one to the API server.
+ * Proxy for a VM's VNC or serial console, between the browser's WebSocket and one to the API server.
  *
- * The browser's WebSocket is opened first. A browser cannot read why a WebSocket was refused, so a refusal is a close code. And a
- * browser opens one WebSocket at a time, so a slow handshake here would keep its watches from connecting again.
+ * The browser's WebSocket is opened first. A browser cannot read why a WebSocket was refused, so a refusal is a close
+ * code. A browser also opens one WebSocket at a time, so a slow handshake here would keep its watches from
+ * reconnecting.
  *
- * The node that dies under a guest may also carry the operator's pod or the console's pod of this stream, and says no goodbye. So
- * this side pings the operator, and sends the page an empty message as a sign of life.
+ * A VM's failed node may also host the operator pod or console pod of this stream, and does not close its connections.
+ * So the proxy pings the operator, and sends the page an empty message as a heartbeat.
  */
 import { type WebSocket } from "ws";
 import { BEAT_MS, type ConsoleStreamRequest, STREAM_REFUSED } from "../api/console-protocol.ts";
@@ -23,12 +24,12 @@ const KIND = {
 };
 
 /**
- * The time for each attempt. For most of a minute after a node's loss the API server still picks that node's operator now and then,
- * so early attempts are given up soon. Later ones are for a cluster that is only slow.
+ * The timeout of each attempt. For almost a minute after a node fails, the API server occasionally still routes to that
+ * node's operator, so early attempts time out quickly. The later ones allow for a cluster that is merely slow.
  */
 const ATTEMPTS_MS = [2_000, 2_000, 2_000, 3_000, 6_000, 15_000];
 const SILENT_BEATS_MAX = 4;
-/** What `ws` reports for a connection that ended without a code; neither may be sent. */
+/** The codes that `ws` reports for a connection that ended without a code; neither may be sent. */
 const NO_CODES = [1_005, 1_006];
 
 const STATUSES: Readonly<Partial<Record<KubeFailureCode, number>>> = {
@@ -40,13 +41,13 @@ const STATUSES: Readonly<Partial<Record<KubeFailureCode, number>>> = {
   TooManyRequests: 429,
 };
 
-/** Ends the page's WebSocket. `status` is what HTTP would answer. */
+/** Closes the page's WebSocket. `status` is the equivalent HTTP status. */
 export function refuseStream(page: WebSocket, status: number, says: string): void {
-  page.resume(); // A paused socket would not hear the page's goodbye.
+  page.resume(); // A paused socket would not receive the page's close frame.
   page.close(STREAM_REFUSED + status, cutCloseReason(says));
 }
 
-/** Resolves when the stream flows, or when the page has been told why it does not. */
+/** Resolves when the stream is connected, or when the refusal has been sent to the page. */
 export async function joinGuestStream(
   page: WebSocket,
   source: AccessSource,
@@ -54,7 +55,7 @@ export async function joinGuestStream(
 ): Promise<void> {
   const cluster = new Cluster(source);
   const leaving = new AbortController();
-  page.pause(); // What the user types waits until somebody takes it.
+  page.pause(); // Buffers the user's input until the upstream is connected.
   page.once("close", () => {
     leaving.abort();
     cluster.close();
@@ -88,7 +89,7 @@ async function openFar(cluster: Cluster, wanted: ConsoleStreamRequest, signal: A
 
 function explain({ detail, message }: KubeFailure, { stream, name }: ConsoleStreamRequest): string {
   if (detail.code === "NotFound" && !detail.says.includes(name)) {
-    return `this cluster does not offer the ${stream} of protected guests`;
+    return `this cluster does not offer the ${stream === "screen" ? "VNC" : stream} console of protected VMs`;
   }
   return "says" in detail ? detail.says : message;
 }
@@ -101,7 +102,7 @@ function relay(page: WebSocket, far: WebSocket): void {
   }
   let silentBeats = 0;
   const beat = (): void => {
-    // While a slow page holds the stream up, the operator's answers are not read.
+    // Pongs are not read while a slow page applies backpressure.
     silentBeats = far.isPaused ? 0 : silentBeats + 1;
     if (silentBeats > SILENT_BEATS_MAX) {
       far.terminate();

@@ -1,8 +1,8 @@
 /**
- * An OpenID Connect provider, as the console uses it: the authorization code flow with state, nonce and PKCE, renewal by a refresh
- * token, and its revocation. The ID token is what the user shows to the API server, which checks its signature.
+ * OpenID Connect client: the authorization code flow with state, nonce and PKCE, token refresh and revocation. The ID
+ * token authenticates the user to the API server, which verifies its signature.
  *
- * The provider is first asked when somebody signs in, so the console starts, and takes pasted tokens, while the provider is away.
+ * Discovery runs at the first sign-in, so the console starts and accepts pasted tokens even while the provider is down.
  */
 import * as openid from "openid-client";
 import { type Log } from "../../platform/telemetry/log.ts";
@@ -13,16 +13,15 @@ import { ConsoleRefusal, refuse } from "./authenticator.ts";
 export type IdentityProviderOptions = {
   readonly issuer: string;
   readonly clientId: string;
-  /** Is read for each use, so that a new secret needs no restart. Undefined for a public client. */
+  /** Called for each use, so that a new secret needs no restart. Undefined for a public client. */
   readonly readSecret: (() => string) | undefined;
   readonly scopes: readonly string[];
   readonly ca: Buffer | undefined;
-  /** Where the provider sends the browser back to. */
   readonly returnAddress: string;
   readonly log: Log;
 };
 
-/** What ties the provider's answer to the browser that has asked. */
+/** The values that bind the provider's response to the browser that started the sign-in. */
 export type SignInSecrets = { readonly state: string; readonly nonce: string; readonly verifier: string };
 
 type Granted = openid.TokenEndpointResponse & openid.TokenEndpointResponseHelpers;
@@ -43,7 +42,7 @@ export class IdentityProvider {
     return new URL(this.#options.issuer).host;
   }
 
-  /** The address to send the browser to, and what the browser has to keep meanwhile. Throws a ConsoleRefusal. */
+  /** Returns the authorization URL, and the secrets that the browser stores until the redirect. Throws a ConsoleRefusal. */
   begin(): Promise<{ readonly address: string; readonly secrets: SignInSecrets }> {
     return this.#ask(async (configuration) => {
       const [state, nonce, verifier] = [openid.randomState(), openid.randomNonce(), openid.randomPKCECodeVerifier()];
@@ -59,7 +58,7 @@ export class IdentityProvider {
     });
   }
 
-  /** `answer` is the query with which the browser came back. Throws a ConsoleRefusal. */
+  /** `answer` is the query string of the redirect. Throws a ConsoleRefusal. */
   finish(answer: string, { state, nonce, verifier }: SignInSecrets): Promise<ProviderTokens> {
     return this.#ask(async (configuration) => {
       const address = new URL(this.#options.returnAddress);
@@ -85,7 +84,7 @@ export class IdentityProvider {
     });
   }
 
-  /** Never fails: a user who signs out is signed out of the console in any case, and the log says what the provider did. */
+  /** Never throws: the user is signed out of the console in any case, and provider errors are logged. */
   async revoke(refreshToken: string): Promise<void> {
     await this.#ask(async (configuration) => {
       if (configuration.serverMetadata().revocation_endpoint === undefined) {
@@ -112,8 +111,8 @@ export class IdentityProvider {
       return await question(await this.#configuration);
     } catch (error) {
       const refusal = error instanceof ConsoleRefusal ? error : this.#explain(error);
-      // The library's errors hold whole answers, with tokens, so only the sentence is logged.
-      this.#options.log.warn({ says: refusal.message }, "the identity provider did not do what it was asked for");
+      // The library's errors contain full responses, including tokens, so only the message is logged.
+      this.#options.log.warn({ says: refusal.message }, "identity provider request failed");
       throw refusal;
     }
   }
@@ -147,7 +146,11 @@ export class IdentityProvider {
     }
     const { message, cause } = error as Error;
     const reason = (cause instanceof Error ? cause.message : message).slice(0, REASON_LENGTH_MAX);
-    return refuse(502, "ProviderFailed", `${this.name} gives no usable answer (${reason}); a token still signs you in`);
+    return refuse(
+      502,
+      "ProviderFailed",
+      `no valid response from ${this.name} (${reason}); you can still sign in with a token`,
+    );
   }
 }
 

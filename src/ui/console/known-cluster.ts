@@ -1,4 +1,4 @@
-/** A cluster of the console's configuration, and a user's token there. */
+/** A cluster from the console's configuration, and token authentication against it. */
 import { createSecureContext } from "node:tls";
 import { type Access, type AccessSource } from "../../platform/kube/access.ts";
 import { Cluster } from "../../platform/kube/cluster.ts";
@@ -11,11 +11,11 @@ export type KnownCluster = {
   readonly name: string;
   readonly server: URL;
   readonly ca: Buffer | undefined;
-  /** Whether its API server takes the ID tokens of the console's identity provider. */
+  /** True if the API server accepts ID tokens from the console's identity provider. */
   readonly trustsOidc?: boolean;
 };
 
-/** All users of a cluster share what says whom to trust, and the connections; neither has anything of theirs in it. */
+/** All users of a cluster share the TLS context and the connections; neither contains user credentials. */
 const sharedWays = new WeakMap<KnownCluster, Pick<Access, "tls" | "sessions">>();
 
 function openWay({ server, ca }: KnownCluster): Pick<Access, "tls" | "sessions"> {
@@ -23,7 +23,9 @@ function openWay({ server, ca }: KnownCluster): Pick<Access, "tls" | "sessions">
   return { tls, sessions: server.protocol === "https:" ? new SharedSessions(server, tls.secureContext) : undefined };
 }
 
-/** A token that is not `isKnown` stays out of shared sessions, because an API server ends a session in which it refuses one. */
+/**
+ * An unverified token does not use the shared HTTP/2 sessions: an API server closes a session in which it rejects a token.
+ */
 export function openToken(cluster: KnownCluster, token: string, isKnown = true): AccessSource {
   const way = sharedWays.get(cluster) ?? openWay(cluster);
   sharedWays.set(cluster, way);
@@ -38,19 +40,19 @@ export function openToken(cluster: KnownCluster, token: string, isKnown = true):
 }
 
 const TIMEOUT_MS = 10_000;
-/** Strangers can have tokens checked, and must not flood an API server that way. */
+/** Keeps unauthenticated clients from flooding an API server with token checks. */
 const CHECKS_MAX = 16;
 
-/** Asks API servers whether they know a token. */
+/** Verifies tokens against API servers. */
 export class TokenCheck {
-  /** The checks that are under way, by cluster: one that is away must not keep users out of the others. */
+  /** Checks in progress, by cluster: an unreachable cluster must not block sign-in to the others. */
   readonly #counts = new Map<string, number>();
 
-  /** `unknown` follows the cluster's name in the refusal of a token that it does not know. Throws a ConsoleRefusal. */
+  /** Throws a ConsoleRefusal. For an invalid token, its message is the cluster's name followed by the last argument. */
   async assertKnown(known: KnownCluster, token: string, unknown: string): Promise<void> {
     const { name } = known;
     if ((this.#counts.get(name) ?? 0) >= CHECKS_MAX) {
-      throw refuse(429, "TooManySignIns", `too many users sign in to ${name} just now; try again in a moment`);
+      throw refuse(429, "TooManySignIns", `too many concurrent sign-ins to ${name}; try again in a moment`);
     }
     const cluster = new Cluster(openToken(known, token, false));
     const review = { apiVersion: "authentication.k8s.io/v1", kind: "SelfSubjectReview", metadata: { name: "self" } };
@@ -61,7 +63,7 @@ export class TokenCheck {
       if (hasKubeCode(error, "Unauthorized", "Forbidden")) {
         throw refuse(401, "Unauthorized", `${name} ${unknown}`);
       }
-      throw error instanceof KubeFailure ? refuse(502, error.detail.code, `${name} does not answer`) : error;
+      throw error instanceof KubeFailure ? refuse(502, error.detail.code, `${name} is not responding`) : error;
     } finally {
       this.#count(name, -1);
       cluster.close();

@@ -8,7 +8,7 @@ afterEach(() => {
   jest.useRealTimers();
 });
 
-test("two pages are read at a time, and one that takes long makes room for the next, once", async () => {
+test("two pages are read at a time, and a slow one releases its slot exactly once", async () => {
   const turns = new ListLimiter();
   const ends: (() => void)[] = [];
   for (let count = 0; count < 6; count += 1) {

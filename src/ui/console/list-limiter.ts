@@ -1,6 +1,6 @@
 /**
- * Limits how many pages of lists of one cluster the server has in its memory. All tabs list at once after the loss of
- * the other replica, and memory that was needed once is seldom given back.
+ * Semaphore that limits how many list pages of one cluster the server holds in memory. All tabs relist at once when the
+ * other replica fails, and peak memory is rarely returned to the OS.
  */
 
 const TURNS_MAX = 2;
@@ -11,7 +11,7 @@ export class ListLimiter {
   readonly #waiting: (() => void)[] = [];
   #freeCount = TURNS_MAX;
 
-  /** Resolves in the order of the calls, with the function that ends the turn. A turn that takes long ends by itself. */
+  /** Resolves in FIFO order with a function that releases the slot. The slot is also released after a timeout. */
   async take(): Promise<() => void> {
     if (this.#freeCount === 0) {
       await new Promise<void>((resolve) => this.#waiting.push(resolve));

@@ -1,6 +1,6 @@
 /**
- * The one visitor of `kubectl twinrun console`: the user who has started it. The kubeconfig's credentials stay in this process. A
- * browser shows who it is by a key, which it gets for the ticket in the address that was opened.
+ * Authenticator for `kubectl twinrun console`, whose only user is the one who started it. The kubeconfig's credentials
+ * stay in this process. A browser authenticates with a key, which it gets in exchange for the ticket in the URL.
  */
 import { randomBytes, timingSafeEqual } from "node:crypto";
 import { type IncomingMessage } from "node:http";
@@ -21,14 +21,16 @@ export type LocalClusters = Pick<ConsoleClusters, "current" | "systemNamespace">
 export class LocalAuthenticator implements Visitors {
   readonly #clusters: LocalClusters;
   readonly #key = randomBytes(32).toString("base64url");
-  /** Whether each can be used once more after its first use. */
+  /** Maps each ticket to whether it is reusable. */
   readonly #tickets = new Map<string, boolean>();
 
   constructor(clusters: LocalClusters) {
     this.#clusters = clusters;
   }
 
-  /** `isLasting`: for a terminal that only the user sees. What other programs may see is good for once. */
+  /**
+   * A reusable ticket is for the terminal, which only the user sees. One that other processes can see must be single-use.
+   */
   makeTicket(isLasting: boolean): string {
     const ticket = randomBytes(32).toString("base64url");
     this.#tickets.set(ticket, isLasting);
@@ -63,7 +65,7 @@ export class LocalAuthenticator implements Visitors {
     const isLasting = this.#tickets.get(ticket);
     if (isLasting === undefined) {
       const says =
-        "this address was used already, or is of an earlier `kubectl twinrun console`; open the one it has printed";
+        "this address was used already, or is from an earlier `kubectl twinrun console`; open the one it has printed";
       return Promise.reject(refuse(401, "Unauthorized", says));
     }
     if (!isLasting) {
@@ -77,7 +79,7 @@ export class LocalAuthenticator implements Visitors {
   }
 
   signOut(): Promise<SignedIn> {
-    throw refuse(400, "NotSignedIn", "end `kubectl twinrun console` to end the session");
+    throw refuse(400, "NotSignedIn", "stop `kubectl twinrun console` to end the session");
   }
 
   #isKnown({ headers }: IncomingMessage): boolean {

@@ -9,7 +9,7 @@ afterEach(() => {
   jest.restoreAllMocks();
 });
 
-test("a watch in which nothing ever happens is no lost API server, and is made again without a pause", async () => {
+test("an idle watch is not reported as an outage, and is restarted without delay", async () => {
   let nowMs = 0;
   jest.spyOn(performance, "now").mockImplementation(() => nowMs);
   const stopping = new AbortController();

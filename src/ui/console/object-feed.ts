@@ -1,6 +1,7 @@
 /**
- * Tells a page of all objects of one kind, and then of each change, until the signal is aborted. Nothing is kept here: the page has
- * the copy. An API server that is away is tried again; a refusal is final, and the page may ask anew.
+ * List-and-watch feed: sends a page all objects of one kind, then each change, until the signal is aborted. The cache
+ * is in the page, not here. An unreachable API server is retried; a refusal is final, and the page may request the
+ * watch again.
  */
 import { type FeedMessage, type ShownObject } from "../api/console-protocol.ts";
 import { type Cluster, type ListPage, type ListScope, type WatchEvent } from "../../platform/kube/cluster.ts";
@@ -30,14 +31,16 @@ type Feed = {
 };
 
 const BACKOFF_MAX_MS = 30_000;
-/** Small pages keep the memory small when all tabs come at once, after the loss of the other replica. */
+/** Small pages limit memory use when all tabs reconnect at once, after the other replica fails. */
 const PAGE_SIZE = 25;
-/** A page hears nothing while one message is on its way, and on a slow line it would take a long one for silence. */
+/**
+ * A page receives nothing until a message is complete, so on a slow link a large message would look like a dead connection.
+ */
 const OBJECTS_PER_MESSAGE = 25;
-/** The server ends a watch before its silence counts as a fault, because a watch of events gets no bookmarks. */
+/** The server ends a watch before the idle timeout, because a watch of events gets no bookmarks. */
 const WATCH_TIMES = { timeoutSeconds: 60, answerMs: 15_000, silenceMs: 90_000 };
 
-/** A watch that has lasted so long was no failure, even if nothing happened in it. */
+/** A watch that lasted this long counts as successful, even without events. */
 const LASTED_MS = 1_000;
 
 export async function feedObjects(feed: Feed): Promise<void> {
@@ -56,7 +59,7 @@ export async function feedObjects(feed: Feed): Promise<void> {
     }
     isAway = isSilence(error);
     const next = nextStep(progress, event, { backoffMinMs, backoffMaxMs: BACKOFF_MAX_MS });
-    // A list tells the page at once that the API server is back; a watch would when something changes.
+    // A list shows at once that the API server is back; a watch would only show it at the next change.
     progress = isAway ? { ...next, step: { tag: "list" } } : next;
     await sleep(progress.delayMs, signal);
   }
@@ -65,7 +68,7 @@ export async function feedObjects(feed: Feed): Promise<void> {
 /** A call keeps the compiler from assuming that the signal is still as the loop's condition saw it. */
 const isAborted = (signal: AbortSignal): boolean => signal.aborted;
 
-/** A version that is too old, and a watch in which nothing happened, are no trouble. */
+/** An expired resource version and an aborted watch are not outages. */
 const isSilence = (error: unknown): boolean => error !== undefined && !hasKubeCode(error, "Expired", "Aborted");
 
 async function takeStep(feed: Feed, { step, hasExpired }: Progress): Promise<ReflectorEvent> {
@@ -105,7 +108,9 @@ async function listObjects(feed: Feed, hasExpired: boolean): Promise<string> {
   }
 }
 
-/** A watch cannot be held up, so it is ended while the page is behind; the next one goes on from the last change that was sent. */
+/**
+ * A watch has no backpressure, so it is stopped while the page is behind. The next one resumes from the last change sent.
+ */
 async function watchObjects(feed: Feed, from: string): Promise<ReflectorEvent> {
   const { cluster, kind, scope, id, signal, send, backlog } = feed;
   await backlog.whenCaughtUp();

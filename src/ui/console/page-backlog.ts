@@ -1,7 +1,7 @@
-/** What a tab's WebSocket has not taken yet. Feeds wait for a slow tab, which would otherwise fill the server's memory. */
+/** The send backlog of a tab's WebSocket. Feeds wait for a slow tab, which would otherwise fill the server's memory. */
 import { type WebSocket } from "ws";
 
-/** Beside what the kernel holds. */
+/** In addition to the kernel's socket buffer. */
 const BEHIND_BYTES = 64 * 1024;
 
 export class PageBacklog {

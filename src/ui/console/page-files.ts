@@ -1,8 +1,8 @@
 /**
- * The built pages, read once. A request can only name one of these files, so there is no path that leads elsewhere.
+ * The frontend's static files, read once. Requests are looked up in this set, so path traversal is impossible.
  *
- * The policy lets a page load nothing from other places, run no script that stands in it, and stand in no frame. The terminal of the
- * serial line makes style elements, which need the nonce of the page, and style attributes; the screen's pointer is a data: picture.
+ * The Content Security Policy forbids external content, inline scripts and framing. The serial console's terminal
+ * creates style elements, which need the page's nonce, and style attributes; the VNC cursor is a data: image.
  */
 import { randomBytes } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
@@ -11,13 +11,13 @@ import { extname, join } from "node:path";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { Failure } from "../../lib/failure.ts";
 
-/** Only the packed content is kept, which every browser takes. */
+/** Only the gzipped content is stored, which every browser accepts. */
 type PageFile = { readonly type: string; readonly packed: Buffer };
 export type PageFiles = ReadonlyMap<string, PageFile>;
 
 export class PagesMissing extends Failure<{ readonly code: "PagesMissing" }> {}
 
-/** Where `make console` writes them; in the npm package and in the image the same. */
+/** The output directory of `make console`. The npm package and the image use the same path. */
 export const PAGES_DIRECTORY = join(import.meta.dirname, "../../../build/console");
 
 const START_PAGE = "/index.html";
@@ -59,7 +59,7 @@ export function readPageFiles(directory: string = PAGES_DIRECTORY): PageFiles {
   }
 }
 
-/** Whatever is no file is an address within the pages, and gets the start page. */
+/** A path that matches no file is a client-side route, and gets the index page. */
 export function servePage(files: PageFiles, { url = "/", headers }: IncomingMessage, response: ServerResponse): void {
   const [path = "/"] = url.split("?", 1);
   const isHashed = path.startsWith("/assets/");

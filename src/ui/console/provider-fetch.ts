@@ -1,6 +1,6 @@
 /**
- * Requests to the identity provider. Node's own fetch cannot be given a certificate authority, and providers in a company often have
- * a private one. No redirect is followed, and an answer has a limit.
+ * HTTP client for the identity provider. Node's fetch does not accept a custom CA, and corporate providers often have a
+ * private one. Redirects are not followed, and the response size is limited.
  */
 import { once } from "node:events";
 import { type IncomingMessage } from "node:http";
@@ -11,7 +11,7 @@ import { createProxyAgent } from "../../platform/net/proxy-agent.ts";
 const ANSWER_BYTES_MAX = 1024 * 1024;
 const PROXY_TIMEOUT_MS = 10_000;
 
-/** Without `ca` the public authorities are trusted. */
+/** Without `ca` the public CAs are trusted. */
 export const openProviderFetch =
   (ca: Buffer | undefined): CustomFetch =>
   async (url, { method, headers, body, signal }) => {
@@ -19,13 +19,13 @@ export const openProviderFetch =
     const sent = request(url, { method, headers, signal, ca, agent });
     sent.end(body instanceof URLSearchParams ? body.toString() : undefined);
     const [answer] = (await once(sent, "response")) as [IncomingMessage];
-    sent.on("error", () => undefined); // From now on reading the answer fails, too.
+    sent.on("error", () => undefined); // Later errors also surface when the response is read.
     const parts: Buffer[] = [];
     let length = 0;
     for await (const part of answer as AsyncIterable<Buffer>) {
       length += part.length;
       if (length > ANSWER_BYTES_MAX) {
-        throw new Error(`its answer is longer than ${ANSWER_BYTES_MAX} bytes`);
+        throw new Error(`the response is longer than ${ANSWER_BYTES_MAX} bytes`);
       }
       parts.push(part);
     }

@@ -1,4 +1,4 @@
-/** Carries out what a page asks for, with the visitor's own credentials. */
+/** Executes a page's API call with the user's own credentials. */
 import { type CallRequest } from "../api/console-protocol.ts";
 import { API_VERSION } from "../../api/custom-resource.ts";
 import { Cluster } from "../../platform/kube/cluster.ts";
@@ -25,14 +25,14 @@ const API_VERSIONS = {
   SelfSubjectReview: "authentication.k8s.io/v1",
 } as const;
 
-/** Throws a ConsoleRefusal with what the API server says. `signal` tells that the page has left, which ends a long inquiry. */
+/** Throws a ConsoleRefusal with the API server's message. `signal` cancels long diagnostics when the page disconnects. */
 export async function runCall(access: AccessSource, request: CallRequest, signal: AbortSignal): Promise<object> {
   const cluster = new Cluster(access);
   try {
     if ("kind" in request) {
       return await send(cluster, request);
     }
-    // A server that nobody asks for doctor stays smaller without its code.
+    // Loaded lazily to save memory on a server that never runs doctor.
     const options = { timeoutMs: TIMEOUT_MS, signal, fieldManager: FIELD_MANAGER };
     return await (await import("./run-inquiry.ts")).runInquiry(cluster, request, options);
   } catch (error) {
@@ -57,7 +57,7 @@ async function send(cluster: Cluster, request: Extract<CallRequest, { kind: stri
   switch (request.verb) {
     case "create": {
       if (request.kind === "SelfSubjectAccessReview") {
-        // An API server refuses this kind if its metadata say anything, and a client insists on a name or a way to make one.
+        // The API server rejects this kind unless its metadata is empty, and the client requires `name` or `generateName`.
         const metadata = { name: "", generateName: "" };
         return cluster.create({ apiVersion, kind: request.kind, metadata, spec: request.spec } as KubeObject, options);
       }
@@ -95,5 +95,5 @@ function statusOf(error: KubeFailure): number {
   return hasKubeCode(error, "Unreachable", "TimedOut", "Untrusted", "ServerTrouble", "AccessUnusable") ? 502 : 409;
 }
 
-/** In the API server's own words where it has said something. */
+/** Prefers the API server's own message. */
 const saysOf = ({ detail, message }: KubeFailure): string => ("says" in detail ? detail.says : message);

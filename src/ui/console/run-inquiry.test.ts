@@ -17,13 +17,13 @@ const askBundle = (fields: object = {}, signal = new AbortController().signal): 
     signal,
   );
 
-test("a bundle of a machine that is not there is refused", async () => {
+test("a bundle for a nonexistent VM is refused", async () => {
   await expect(askBundle({ namespace: "shop", name: "wbe" })).rejects.toThrow(
     failureWith("NotFound", "ProtectedVM", "wbe"),
   );
 });
 
-test("one bundle is made at a time, and a page that leaves makes room for the next", async () => {
+test("one bundle is created at a time, and a disconnect frees the slot", async () => {
   const left = new AbortController();
   const second = Promise.withResolvers<object>();
   let listsCount = 0;

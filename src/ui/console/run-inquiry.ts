@@ -1,6 +1,7 @@
 /**
- * Doctor, the watchdog and support bundles for a page. They run here, with the visitor's credentials, because doctor reads Secrets
- * for the dates of their certificates. The only Secret that reaches a browser is the one that its user asks for, for another site.
+ * Diagnostics for the console: doctor, the watchdog and support bundles. They run on the server, with the user's
+ * credentials, because doctor reads Secrets to check certificate expiry. The only Secret that reaches a browser is one
+ * that the user requests for another site.
  */
 import { readFileSync } from "node:fs";
 import { BUNDLE_LINES_MAX, type CallRequest } from "../api/console-protocol.ts";
@@ -27,7 +28,7 @@ const { version: ownVersion } = JSON.parse(readFileSync(new URL("../../../packag
 
 type InquiryRequest = Exclude<CallRequest, { kind: string }>;
 
-/** A bundle is in this server's memory several times while it is made, so it is smaller than that of the command line. */
+/** Lower than the CLI's limit, because the server holds several copies of a bundle while creating it. */
 const LOGS_BYTES_MAX = 32 * 1024 * 1024;
 const BUNDLE_MS_MAX = 300_000;
 let isBundling = false;
@@ -49,7 +50,7 @@ export async function runInquiry(
       return secret === undefined ? {} : { manifest: `${encodeOutput(secret, "yaml")}\n` };
     }
     case "incidents":
-      // A cluster without a watchdog is no mistake of the page's, and the sentence says how to get one.
+      // A missing watchdog is not a request error, and the message explains how to install one.
       return readIncidents(inquiry).then(known, (error: unknown) => {
         if (error instanceof CliFailure || hasKubeCode(error, "Forbidden")) {
           return { tag: "unknown", why: error.message };
@@ -70,7 +71,7 @@ async function listFindings(
   request: Extract<InquiryRequest, { verb: "examine" }>,
 ): ReturnType<typeof examine> {
   const { draft } = request;
-  // Whether the cluster answers at all is no finding among others.
+  // An unreachable cluster fails the request instead of becoming a finding.
   await inquiry.cluster.readServerVersion(inquiry.call).catch((error: unknown) => {
     if (!hasKubeCode(error, "Forbidden")) {
       throw error;
@@ -94,7 +95,7 @@ async function makeBundle(
     throw refuse(404, "NotFound", `there is no ProtectedVM ${request.name}`);
   }
   if (isBundling) {
-    throw refuse(429, "Busy", "the console makes one support bundle at a time; try again in a minute");
+    throw refuse(429, "Busy", "the console creates one support bundle at a time; try again in a minute");
   }
   isBundling = true;
   try {

@@ -1,4 +1,4 @@
-/** What a session holds, and how long each part of it lasts. Pure. */
+/** User sessions and their expiry times. Pure. */
 
 /** Tokens as the identity provider gives them. */
 export type ProviderTokens = {
@@ -11,10 +11,10 @@ export type ProviderTokens = {
 export type UserSession = {
   /** Stays the same when the token is renewed. */
   readonly id: string;
-  /** Goes to the API server, until `tokenUntilMs`. */
+  /** Sent to the API server, until `tokenUntilMs`. */
   readonly token: string;
   readonly tokenUntilMs: number;
-  /** From then on no new token is fetched either. */
+  /** The session's expiry, after which the token is no longer renewed. */
   readonly untilMs: number;
   readonly renewal?: { readonly refreshToken: string; readonly subject: string; readonly atMs: number };
 };
@@ -31,7 +31,7 @@ export function beginTokenSession(id: string, token: string, nowMs: number, leng
 
 /**
  * An ID token is used for an hour at most, so a stolen cookie is worthless an hour after its refresh token was revoked. It is
- * renewed at half of its time, which leaves the other half for a provider that is away.
+ * renewed halfway through its lifetime, which leaves the other half to ride out a provider outage.
  */
 export function planProviderSession(
   { id, untilMs }: Pick<UserSession, "id" | "untilMs">,
@@ -46,7 +46,7 @@ export function planProviderSession(
   return { id, token: idToken, tokenUntilMs, untilMs, renewal: { refreshToken, subject, atMs } };
 }
 
-/** Only a JWT says when it ends. */
+/** Only a JWT includes its expiry time. */
 function readTokenEnd(token: string): number {
   try {
     const claims = JSON.parse(Buffer.from(token.split(".")[1] ?? "", "base64url").toString()) as { exp?: unknown };

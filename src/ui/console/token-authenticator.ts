@@ -1,6 +1,6 @@
 /**
- * Visitors of a console that runs in a cluster. Their credential is a token: one that they paste, for each cluster by itself, or the
- * ID token of the identity provider, for all clusters that trust this provider.
+ * Authenticator for a console that runs in a cluster. The credential is either a token that the user pastes for one
+ * cluster, or the identity provider's ID token, for all clusters that trust that provider.
  */
 import { randomUUID } from "node:crypto";
 import { type IncomingMessage } from "node:http";
@@ -18,12 +18,12 @@ type TokenAuthenticatorOptions = Pick<ConsoleConfig, "systemNamespace"> & {
   readonly clusters: readonly KnownCluster[];
   /** Reads the key that seals sessions. A new key ends all sessions. */
   readonly readKey: () => Buffer;
-  /** How long the session of a pasted token lasts at most; by default an hour. */
+  /** The maximum session lifetime for a pasted token. Defaults to an hour. */
   readonly tokenSessionMs?: number;
   readonly provider?: IdentityProvider | undefined;
 };
 
-/** A sign-in for which the browser is at the provider. */
+/** An OIDC sign-in that is waiting for the provider's redirect. */
 type Attempt = SignInSecrets & Sealable & { readonly cluster: string; readonly returnTo: string };
 
 /** The cookie of a pasted token is named after its cluster, and no cluster's name has an underscore. */
@@ -88,7 +88,7 @@ export class TokenAuthenticator implements Visitors {
     const { provider, readKey } = this.#options;
     const session = this.#readSession(request, PROVIDER_COOKIE);
     const renewInMs = findRenewInMs(session);
-    // Another tab may have renewed it a moment ago, and many providers take a refresh token only once.
+    // Another tab may have renewed it a moment ago, and many providers accept a refresh token only once.
     if (provider === undefined || session?.renewal === undefined || renewInMs !== 0) {
       return answerWith({ renewInMs });
     }
@@ -118,7 +118,7 @@ export class TokenAuthenticator implements Visitors {
 
   async #takeToken(cluster: KnownCluster, token: string): Promise<SignedIn> {
     const { readKey, tokenSessionMs } = this.#options;
-    await this.#check.assertKnown(cluster, token, "does not know this token, or it has ended");
+    await this.#check.assertKnown(cluster, token, "rejected this token: it is invalid or has expired");
     const session = beginTokenSession(randomUUID(), token, Date.now(), tokenSessionMs);
     return answerWith({}, sealCookie(readKey(), cluster.name, session));
   }
@@ -137,11 +137,11 @@ export class TokenAuthenticator implements Visitors {
     const { provider, readKey } = this.#options;
     const attempt = openCookie(readKey(), ATTEMPT_COOKIE, request) as Attempt | undefined;
     if (provider === undefined || attempt?.state !== new URLSearchParams(answer).get("state")) {
-      const says = "this sign-in was not begun in this browser, or more than ten minutes ago; begin it again";
+      const says = "this sign-in was started in another browser, or more than ten minutes ago; sign in again";
       throw refuse(401, "Unauthorized", says);
     }
     const tokens = await provider.finish(answer, attempt);
-    const distrust = `does not take the tokens of ${provider.name}: its API server needs this issuer and client id`;
+    const distrust = `does not accept tokens from ${provider.name}: its API server needs this issuer and client id`;
     await this.#check.assertKnown(this.#findCluster(attempt.cluster), tokens.idToken, distrust);
     const nowMs = Date.now();
     const session = planProviderSession({ id: randomUUID(), untilMs: nowMs + SESSION_MAX_MS }, tokens, nowMs);
@@ -161,7 +161,7 @@ export class TokenAuthenticator implements Visitors {
     return trustsOidc === true ? this.#options.provider : undefined;
   }
 
-  /** An ID token goes only to clusters that are known to trust its provider: any other could use it against those. */
+  /** An ID token is sent only to clusters that trust its provider: any other cluster could replay it against them. */
   #listCookies(cluster: KnownCluster): readonly string[] {
     return this.#findProvider(cluster) === undefined ? [cluster.name] : [cluster.name, PROVIDER_COOKIE];
   }

@@ -1,4 +1,6 @@
-/** The one WebSocket of a tab, with all that it watches: in any cluster, each as the visitor himself. */
+/**
+ * The watch WebSocket of a tab. It multiplexes all of the tab's watches, in any cluster, with the user's own credentials.
+ */
 import { type IncomingMessage } from "node:http";
 import { type WebSocket } from "ws";
 import {
@@ -52,12 +54,12 @@ function findScope(kind: ListedKind, { namespace, name, regarding }: Watch): Lis
 }
 
 const WATCHES_MAX = 32;
-/** A tab that takes nothing any more would fill the memory; it connects again by itself. */
+/** A tab that stops reading is disconnected before it exhausts the memory. It reconnects automatically. */
 const UNSENT_BYTES_MAX = 64 * 1024 * 1024;
 const TRY_AGAIN_LATER = 1_013;
 const WRONG_MESSAGE = 1_008;
 
-/** All tabs share the turns of a cluster. Its name is one of the configuration by then, so this cannot grow. */
+/** All tabs share one limiter per cluster. The name has been checked against the configuration, so the map is bounded. */
 const turnsByCluster = new Map<string, ListLimiter>();
 
 function findTurns(cluster: string): ListLimiter {
@@ -88,7 +90,7 @@ export function serveWatches(socket: WebSocket, request: IncomingMessage, visito
 class TabWatches {
   readonly #socket: WebSocket;
   readonly #backlog: PageBacklog;
-  /** The visitor's own access; throws a Refusal. */
+  /** Returns the user's own credentials. Throws a ConsoleRefusal. */
   readonly #findAccess: (cluster: string) => AccessSource;
   readonly #log: Log;
   readonly #watches = new Map<number, AbortController>();
@@ -118,7 +120,7 @@ class TabWatches {
     }
     this.#watch(message).catch((error: unknown) => {
       const code = error instanceof ConsoleRefusal ? error.detail.code : "Failed";
-      const says = error instanceof Failure ? error.message : "the console has a fault; its log says more";
+      const says = error instanceof Failure ? error.message : "internal error; see the console server's log";
       if (!(error instanceof Failure)) {
         this.#log.error({ error }, "a watch failed");
       }
@@ -138,7 +140,7 @@ class TabWatches {
   async #watch(watch: Watch): Promise<void> {
     const { id, cluster, kind, namespace = "default" } = watch;
     if (this.#watches.size >= WATCHES_MAX) {
-      throw refuse(429, "TooManyWatches", `a page may watch ${WATCHES_MAX} things at most`);
+      throw refuse(429, "TooManyWatches", `a page may have at most ${WATCHES_MAX} watches`);
     }
     const stopping = new AbortController();
     this.#watches.set(id, stopping);

@@ -1,4 +1,4 @@
-/** `kubectl twinrun export` for a page, which keeps the blocks and makes the file of them. */
+/** `kubectl twinrun export` for a page, which stores the blocks and builds the file from them. */
 import { type ExportRequest, type ExportResult } from "../../api/transfer-protocol.ts";
 import { copyDisks, endPause, findExport } from "../../../transfer/steps/disk-reading.ts";
 import { askPause, describeOvaMachine } from "../../../transfer/steps/export-plan.ts";
@@ -6,7 +6,7 @@ import { readTransferImage } from "../../../transfer/steps/transfer-pod.ts";
 import { type PageSession } from "./page-import.ts";
 import { assertRights } from "./transfer-rights.ts";
 
-/** Throws a CliFailure, or what the API server says. */
+/** Throws a CliFailure or the API server's error. */
 export async function exportToPage(session: PageSession, request: ExportRequest): Promise<ExportResult> {
   const { page } = session;
   const found = await findExport(session, request, request.isOva);

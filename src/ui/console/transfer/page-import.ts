@@ -1,4 +1,4 @@
-/** `kubectl twinrun import` for a page, which has looked at the files and gives their disks raw. */
+/** `kubectl twinrun import` for a page, which has inspected the files and supplies their disks as raw blocks. */
 import { type ImportRequest, type ImportResult } from "../../api/transfer-protocol.ts";
 import { type OvfMachine } from "../../../transfer/core/ovf.ts";
 import { type KubeObject } from "../../../platform/kube/kube-object.ts";
@@ -34,7 +34,7 @@ type Accepted = {
   readonly notes: readonly string[];
 };
 
-/** Throws a CliFailure, or what the API server says. */
+/** Throws a CliFailure or the API server's error. */
 export async function importFromPage(session: PageSession, request: ImportRequest): Promise<ImportResult> {
   const { cluster, call, page } = session;
   const { step, namespace, disks } = request;

@@ -1,4 +1,4 @@
-/** The server's end of the conversation in transfer-protocol.ts. To the steps of a transfer, the page is a disk of blocks. */
+/** Server side of the protocol in transfer-protocol.ts. It presents the page to the transfer code as a block store. */
 import { type WebSocket } from "ws";
 import { BEAT_MS } from "../../api/console-protocol.ts";
 import { type BlockQuestion, CONTENT_PART_BYTES, type TransferMessage } from "../../api/transfer-protocol.ts";
@@ -8,7 +8,7 @@ import { VOLUME_BLOCK_BYTES, VOLUME_HASH_BYTES } from "../../../transfer/core/vo
 import type { BlockStore } from "../../../transfer/steps/block-copy.ts";
 
 type Waiting = {
-  /** The length that the answer must have. */
+  /** The expected length of the response. */
   readonly bytes: number;
   readonly resolve: (content: Buffer) => void;
   readonly reject: (error: unknown) => void;
@@ -24,7 +24,7 @@ export class PageSocket {
   readonly #request = Promise.withResolvers<unknown>();
   readonly #waiting: Waiting[] = [];
   #hasRequest = false;
-  /** The answer that is arriving. */
+  /** The partially received response. */
   #answer: { readonly content: Buffer; bytes: number } | undefined;
   #silence: NodeJS.Timeout | undefined;
 
@@ -45,16 +45,16 @@ export class PageSocket {
     });
     socket.once("close", () => {
       clearInterval(beat);
-      this.#end(usageWrong("the page has gone"));
+      this.#end(usageWrong("the page disconnected"));
     });
   }
 
-  /** The first message of the page, as it came. */
+  /** The page's first message, not yet validated. */
   get request(): Promise<unknown> {
     return this.#request.promise;
   }
 
-  /** Aborted when the page has gone, or has said what it must not. The reason is a CliFailure. */
+  /** Aborted when the page disconnects or violates the protocol. The reason is a CliFailure. */
   get signal(): AbortSignal {
     return this.#ending.signal;
   }
@@ -63,7 +63,7 @@ export class PageSocket {
     this.#socket.send(JSON.stringify(message));
   }
 
-  /** A disk of that size in the page. */
+  /** Opens a block store that is backed by the page. */
   openDisk(disk: string, diskBytes: number): BlockStore {
     return {
       bytes: diskBytes,
@@ -82,7 +82,7 @@ export class PageSocket {
         }
         await this.#ask({ tag: "write", disk, diskBytes, offset }, 0);
       },
-      // A page answers a write only when the block is stored.
+      // A page acknowledges a write only when the block is stored.
       flush: () => Promise.resolve(),
     };
   }
@@ -124,7 +124,7 @@ export class PageSocket {
   #takeContent(part: Buffer): void {
     const answer = (this.#answer ??= { content: Buffer.allocUnsafe(this.#waiting[0]?.bytes ?? 0), bytes: 0 });
     if (part.length === 0 || answer.bytes + part.length > answer.content.length) {
-      throw usageWrong("the page sends content that it was not asked for; load it again");
+      throw usageWrong("the page sent unrequested content; reload it");
     }
     answer.bytes += part.copy(answer.content, answer.bytes);
     this.#listen();
@@ -133,7 +133,7 @@ export class PageSocket {
   #takeAnswer(): void {
     const { content, bytes } = this.#answer ?? { content: Buffer.alloc(0), bytes: 0 };
     if (this.#waiting[0]?.bytes !== bytes) {
-      throw usageWrong("the answer of the page does not fit the question; load it again");
+      throw usageWrong("the page's response does not match the request; reload it");
     }
     this.#answer = undefined;
     this.#waiting.shift()?.resolve(content);

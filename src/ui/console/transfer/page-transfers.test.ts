@@ -1,4 +1,4 @@
-/** The server's part of import and export, on loopback: the page is played here, and the cluster by a fixture. */
+/** The server side of import and export, on loopback, with a fake page and a fake cluster. */
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { createHash, randomBytes } from "node:crypto";
 import { once } from "node:events";
@@ -143,7 +143,7 @@ async function waitUntil(holds: () => boolean): Promise<void> {
 }
 
 describe("import", () => {
-  test("a check makes nothing, a copy fills the volume, and only the last step makes the machine, all as the user", async () => {
+  test("a check creates nothing, a copy fills the volume, and only the last step creates the VM, all as the user", async () => {
     const objects = [{ kind: "PersistentVolumeClaim" }, { kind: "ProtectedVM", spec: { mode: "HighAvailability" } }];
     expect(await play(importing("check", { mode: "HighAvailability" })).last).toMatchObject({
       tag: "done",
@@ -161,7 +161,7 @@ describe("import", () => {
     expect([...cluster.users]).toEqual(["one"]);
   });
 
-  test("a page that goes leaves no pod and no mark that the volume is whole, and the next one sends only the rest", async () => {
+  test("a page that disconnects leaves no pod and no completion marker, and the next one sends only the rest", async () => {
     const held = cluster.holdAt((type) => type === "write" && cluster.countFrames("write") === 2);
     const { socket } = play(importing("copy"));
     const release = await held;
@@ -176,7 +176,7 @@ describe("import", () => {
     expect(readFileSync(cluster.pathOf("web-disk")).equals(DISK)).toBe(true);
   });
 
-  test("an ISO becomes a volume of the name that is given, and no machine", async () => {
+  test("an ISO becomes a volume with the given name, and no VM", async () => {
     expect(await play(importing("protect", { isVolumeOnly: true, texts: { name: "setup" } })).last).toMatchObject({
       tag: "done",
     });
@@ -218,7 +218,7 @@ describe("import", () => {
       denied: "get pods/exec",
       says: ["pods/exec", "shop"],
     },
-  ])("$what is refused before anything is made or read", async ({ request, denied = "", says }) => {
+  ])("$what is refused before anything is created or read", async ({ request, denied = "", says }) => {
     cluster.denied.add(denied);
     const { last, heard } = play(request);
     expect(await last).toMatchObject({ tag: "failed", isPassing: false, says: textWith(says) });
@@ -231,7 +231,7 @@ describe("import", () => {
   test.each([
     { what: "short", change: (right: Buffer) => right.subarray(32), says: [] },
     { what: "long", change: (right: Buffer) => Buffer.concat([right, right]), says: [] },
-  ])("an answer that is too $what ends the import", async ({ change, says }) => {
+  ])("a response that is too $what ends the import", async ({ change, says }) => {
     const { last } = play(importing("copy"), { answer: (...asked) => change(answerFrom(...asked)) });
     expect(await last).toMatchObject({ tag: "failed", says: textWith(says) });
     expect(cluster.countFrames("write")).toBe(0);
@@ -244,7 +244,7 @@ describe("export", () => {
     writeFileSync(cluster.pathOf("db-disk"), DISK);
   });
 
-  test("the page gets what a running guest wrote up to its pause, and the guest goes on", async () => {
+  test("the page receives what a running guest wrote up to its pause, and the guest resumes", async () => {
     const last = Buffer.from(DISK).fill(7, 100, 200);
     cluster.onPause = () => writeFileSync(cluster.pathOf("db-disk"), last);
     const disk = Buffer.alloc(DISK.length);
@@ -269,7 +269,7 @@ describe("export", () => {
     expect(cluster.frames).toEqual([]);
   });
 
-  test("a guest goes on when the page goes during the pause", async () => {
+  test("a guest resumes when the page disconnects during the pause", async () => {
     const held = cluster.holdAt(() => cluster.isPaused);
     const { socket } = play(exporting(), { disk: Buffer.from(DISK) });
     await held;
@@ -278,7 +278,7 @@ describe("export", () => {
     expect(cluster.isPaused).toBe(false);
   });
 
-  test("a server that stops during the pause lets the guest go on first", async () => {
+  test("a server that stops during the pause resumes the guest first", async () => {
     const held = cluster.holdAt(() => cluster.isPaused);
     play(exporting(), { disk: Buffer.from(DISK) });
     await held;
@@ -286,20 +286,23 @@ describe("export", () => {
     expect({ isPaused: cluster.isPaused, pods: cluster.listNames("pods") }).toEqual({ isPaused: false, pods: [] });
   });
 
-  test.each([true, false])("a page that knows of a pause has it ended, also if it is over: %s", async (isPaused) => {
-    cluster.isPaused = isPaused;
-    expect(await play(exporting({ step: "check", wasPaused: true })).last).toMatchObject({ tag: "done" });
-    expect(cluster.isPaused).toBe(false);
-  });
+  test.each([true, false])(
+    "a page that reports an earlier pause gets the guest resumed, whether or not it is still paused: %s",
+    async (isPaused) => {
+      cluster.isPaused = isPaused;
+      expect(await play(exporting({ step: "check", wasPaused: true })).last).toMatchObject({ tag: "done" });
+      expect(cluster.isPaused).toBe(false);
+    },
+  );
 });
 
-test("nobody gets in without the key, or from a page of another site", async () => {
+test("a request without the key or from another origin is refused", async () => {
   expect(await play(importing("copy"), { key: "guessed" }).last).toMatchObject({ tag: "failed", code: "Unauthorized" });
   expect(await play(importing("copy"), { origin: "http://127.0.0.1:1" }).last).toMatch(/403/);
   expect([...cluster.users]).toEqual([]);
 });
 
-test("a user has two copies at once and the server four; the next is told to wait, and gets a place that becomes free", async () => {
+test("concurrent copies are limited to two per user and four per server; the next one waits for a free slot", async () => {
   void cluster.holdAt(() => true);
   const begin = (user: string, name: string): Played => play(importing("copy", { cluster: user }, { name }));
   const waitForPods = (count: number): Promise<void> => waitUntil(() => cluster.listNames("pods").length === count);

@@ -1,4 +1,4 @@
-/** The imports and exports that this server carries, each on a WebSocket of its own and with the credentials of its user. */
+/** Transfer service: runs imports and exports, each on its own WebSocket and with its user's credentials. */
 import { type WebSocket } from "ws";
 import { parseInput } from "../../../api/checked-input.ts";
 import {
@@ -24,7 +24,7 @@ export type TransferSettings = {
   readonly ownImage?: string | undefined;
 };
 
-/** A copy holds three blocks on each of its two connections, and the server has 512 MiB. One user cannot take all places. */
+/** A copy holds three blocks on each of its two connections, and the server has 512 MiB. One user cannot take all slots. */
 const COPIES_MAX = 4;
 const COPIES_OF_A_USER_MAX = 2;
 const CALL_TIMEOUT_MS = 30_000;
@@ -34,7 +34,7 @@ export class PageTransfers {
   readonly #settings: TransferSettings;
   readonly #log: Log;
   readonly #running = new Set<Promise<void>>();
-  /** The user of each copy that is under way. */
+  /** The user of each copy in progress. */
   readonly #copying: string[] = [];
 
   constructor(settings: TransferSettings, log: Log) {
@@ -42,7 +42,7 @@ export class PageTransfers {
     this.#log = log;
   }
 
-  /** `findAccess` gives the visitor's own access to a cluster, or throws a Failure. */
+  /** `findAccess` returns the user's own credentials for a cluster, or throws a Failure. */
   serve(socket: WebSocket, findAccess: (cluster: string) => AccessSource): void {
     const page = new PageSocket(socket);
     const running = this.#run(page, findAccess)
@@ -58,7 +58,7 @@ export class PageTransfers {
     this.#running.add(running);
   }
 
-  /** For a server that stops and has closed its sockets: comes back when guests that were paused run again, and pods are removed. */
+  /** Called at shutdown, after the sockets are closed. Resolves when paused guests have resumed and pods are removed. */
   async finish(): Promise<void> {
     await Promise.all(this.#running);
   }
@@ -74,7 +74,7 @@ export class PageTransfers {
       if (request.step !== "check") {
         leave = this.#takePlace(`${request.cluster} ${await readUser(session)}`);
       }
-      // Most servers never carry a transfer, and stay smaller without its code.
+      // Loaded lazily to save memory: most servers never run a transfer.
       return request.tag === "import"
         ? await (await import("./page-import.ts")).importFromPage(session, request)
         : await (await import("./page-export.ts")).exportToPage(session, request);
@@ -84,14 +84,14 @@ export class PageTransfers {
     }
   }
 
-  /** Returns the way to give the place up. */
+  /** Returns a function that releases the slot. */
   #takePlace(user: string): () => void {
     const isOwnFault = this.#copying.filter((each) => each === user).length >= COPIES_OF_A_USER_MAX;
     if (isOwnFault || this.#copying.length >= COPIES_MAX) {
       const says = isOwnFault
-        ? `you have ${COPIES_OF_A_USER_MAX} imports or exports under way`
-        : `the console carries ${COPIES_MAX} imports and exports`;
-      throw new Failure({ code: BUSY }, `${says}, which is the limit; this one begins when another has ended`);
+        ? `you have ${COPIES_OF_A_USER_MAX} imports or exports in progress`
+        : `the console is running ${COPIES_MAX} imports and exports`;
+      throw new Failure({ code: BUSY }, `${says}, which is the limit; this one starts when another finishes`);
     }
     this.#copying.push(user);
     return () => {
@@ -102,7 +102,7 @@ export class PageTransfers {
   #explain(error: unknown): TransferMessage {
     if (!(error instanceof Failure)) {
       this.#log.error({ error }, "an import or export failed");
-      return { tag: "failed", code: "Failed", says: "the console has a fault; its log says more", isPassing: false };
+      return { tag: "failed", code: "Failed", says: "internal error; see the console server's log", isPassing: false };
     }
     const { code } = (error as Failure<{ readonly code: string }>).detail;
     const says = error instanceof KubeFailure && "says" in error.detail ? error.detail.says : error.message;
@@ -155,7 +155,7 @@ function listFlagsOf(request: TransferRequest): TransferFlags {
   };
 }
 
-/** The API server says who asks. One before Kubernetes 1.28 cannot, and then all its users count as one. */
+/** Reads the user's name from the API server. Before Kubernetes 1.28 that is not possible, and all users count as one. */
 async function readUser({ cluster, call }: PageSession): Promise<string> {
   const review = { apiVersion: "authentication.k8s.io/v1", kind: "SelfSubjectReview", metadata: { name: "self" } };
   try {

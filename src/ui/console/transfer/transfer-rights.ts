@@ -1,4 +1,4 @@
-/** Asks for the rights that a transfer needs only late, when a user would have waited for a long time already. */
+/** Preflight checks for permissions that a transfer needs only in its late steps, so that it fails before a long wait. */
 import { findObject, kinds } from "../../../platform/kube/cluster-reading.ts";
 import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
@@ -30,7 +30,7 @@ const NEEDED_RIGHTS = {
   })),
 } as const;
 
-/** Throws Refused with all rights that the user lacks for this in the namespace. */
+/** Throws Refused, listing every permission that the user is missing in the namespace. */
 export async function assertRights(
   { cluster, call }: TransferSession,
   need: keyof typeof NEEDED_RIGHTS,
@@ -42,7 +42,7 @@ export async function assertRights(
       const review = {
         apiVersion: "authorization.k8s.io/v1",
         kind: "SelfSubjectAccessReview",
-        // An API server refuses this kind if its metadata say anything, and the client insists on a name or a way to make one.
+        // The API server rejects this kind unless its metadata is empty, and the client requires `name` or `generateName`.
         metadata: { name: "", generateName: "" },
         spec: { resourceAttributes: { ...right, namespace } },
       };
@@ -53,12 +53,12 @@ export async function assertRights(
   if (missing.flat().length > 0) {
     throw new CliFailure(
       "Refused",
-      `you have no right to ${missing.flat().join(", ")} in namespace ${namespace}: ask an administrator for the ClusterRole twinrun-transfer there`,
+      `you have no permission to ${missing.flat().join(", ")} in namespace ${namespace}: ask an administrator for the ClusterRole twinrun-transfer there`,
     );
   }
 }
 
-/** A quota or a policy may refuse the pod that holds a volume. Throws what the API server says. */
+/** A quota or a policy may refuse the pod that holds a volume. Throws the API server's error. */
 export async function assertPodAllowed(
   { cluster, call, invocation }: TransferSession,
   pod: TransferPod,
