@@ -1,4 +1,4 @@
-/** What the pages ask the console's server once. Watches go over a socket: watch-connection.ts. */
+/** HTTP client for the console server. Watches use a WebSocket instead: see watch-connection.ts. */
 import {
   CONSOLE_HEADER,
   CONSOLE_KEY_HEADER,
@@ -12,7 +12,7 @@ import {
   TRANSFER_STORE,
 } from "../api/console-protocol.ts";
 
-/** A refusal, with the sentence to show. */
+/** A refusal, with the message to show. */
 export class ServerRefusal extends Error {
   readonly code: string;
 
@@ -23,7 +23,7 @@ export class ServerRefusal extends Error {
 }
 
 const KEY_ITEM = "twinrun-key";
-/** The key of a console on this computer; undefined in a cluster, where the browser has a cookie. */
+/** The key of a local console; undefined in a cluster, where the browser has a cookie. */
 const readSessionKey = (): string | undefined => sessionStorage.getItem(KEY_ITEM) ?? undefined;
 
 /** `path` may have a query. */
@@ -35,7 +35,7 @@ export function openSocket(path: string, protocol: string): WebSocket {
 
 /** Longer than the server waits for an API server. */
 const ANSWER_MS = 30_000;
-/** The time for each attempt of a question that changes nothing: a replica whose node has just died gives no answer at all. */
+/** The timeout of each early attempt of a read-only request: a replica whose node has just failed never responds. */
 const EARLY_ATTEMPTS_MS = [2_000, 2_000, 4_000, 4_000];
 
 async function post<T>(path: string, body: object, timeoutMs = ANSWER_MS, signal?: AbortSignal): Promise<T> {
@@ -50,7 +50,7 @@ async function post<T>(path: string, body: object, timeoutMs = ANSWER_MS, signal
     body: JSON.stringify(body),
     signal: AbortSignal.any([AbortSignal.timeout(timeoutMs), ...(signal === undefined ? [] : [signal])]),
   }).catch(() => {
-    throw new ServerRefusal({ code: "Away", says: "the console's server does not answer" });
+    throw new ServerRefusal({ code: "Away", says: "the console server is not responding" });
   });
   const answer = (await response.json().catch(() => ({}))) as T & Partial<ConsoleError>;
   if (!response.ok) {
@@ -72,7 +72,7 @@ async function ask<T>(path: string, body: object): Promise<T> {
   return post(path, body);
 }
 
-/** Doctor asks the API server several questions about each guest, also for a support bundle. */
+/** Doctor makes several API requests per VM, and a support bundle runs doctor, too. */
 const EXAMINATION_MS = 600_000;
 
 export const call = <T = unknown>(request: CallRequest, signal?: AbortSignal): Promise<T> =>
@@ -94,7 +94,7 @@ function noteRenewal<T extends Renewal>(answer: T): T {
   return answer;
 }
 
-/** Has the identity provider's token renewed, if that is due. Never fails: what did not work is due again at the next look. */
+/** Renews the identity provider's token if that is due. Never throws: a failed renewal is retried at the next check. */
 export async function renewSession(): Promise<void> {
   if (Date.now() >= renewAtMs) {
     renewAtMs = Date.now() + RENEW_LOOK_MS;
@@ -136,8 +136,8 @@ export async function signIn(request: SignInRequest): Promise<SignInAnswer> {
 }
 
 /**
- * Signs in with what the address carries: the ticket of `kubectl twinrun console`, or the answer of the identity provider. Both are
- * taken out of the address first, so that they stay in no history.
+ * Signs in with the credential in the URL: the ticket of `kubectl twinrun console`, or the identity provider's
+ * response. It is removed from the URL first, to keep it out of the browser history.
  */
 export async function takeTicket(): Promise<void> {
   const { pathname, search, hash } = location;

@@ -105,7 +105,7 @@ export function App(): ReactNode {
   );
 }
 
-/** The cluster of the address, or the first one where it names none that is known. */
+/** Returns the cluster in the URL, or the default one if the URL names no known cluster. */
 function findCluster(
   { clusters, current = "" }: ConsoleClusters,
   asked: string | undefined,

@@ -1,4 +1,4 @@
-/** Carries out the steps of ui/core/change-steps.ts. Each may be repeated after it has failed half way. */
+/** Executes the steps of ui/core/change-steps.ts. Each can be retried after a partial failure. */
 import { type ChangeTask } from "../api/change-task.ts";
 import { type ClusterObject } from "../../cluster/core/objects/cluster-objects.ts";
 import { readOriginalSpec } from "../../cluster/core/guest/original-spec.ts";
@@ -26,11 +26,11 @@ async function enlargeClaims(where: MachineInCluster, { enlarged }: HardwareChan
   }
 }
 
-/** Writes the task to the VirtualMachine; without one, takes it away. */
+/** Writes the task to the VirtualMachine, or removes it if `task` is undefined. */
 export const keepChangeTask = (where: MachineInCluster, task: ChangeTask | undefined): Promise<unknown> =>
   patchMachine(where, encodeChangeTask(task));
 
-/** Throws if a network in the spec of a VirtualMachine cannot follow it. */
+/** Throws if a network in the spec of a VirtualMachine cannot fail over with it. */
 export async function assertNetworksFollow(
   place: { readonly cluster: string; readonly namespace: string },
   machineSpec: Json,
@@ -56,7 +56,7 @@ export async function assertNetworksFollow(
   }
 }
 
-/** A volume that cannot grow, or a network that is refused, is found before the protection ends for nothing. */
+/** Checks first for volumes that cannot grow and unsupported networks, so that protection is not removed needlessly. */
 export async function endForChange(where: MachineInCluster, task: ChangeTask, change: HardwareChange): Promise<void> {
   const { name, uid } = task.protection;
   if (!allowsNetworkLoss({ metadata: task.protection })) {
@@ -70,8 +70,8 @@ export async function endForChange(where: MachineInCluster, task: ChangeTask, ch
 const ATTEMPTS_MAX = 5;
 
 /**
- * The patch names the version that it was worked out from, because it replaces whole lists. KubeVirt writes to the machine just
- * then, as its protection has ended a moment ago. So after a conflict the patch is worked out anew.
+ * The patch replaces entire lists, so it carries the resource version that it was computed from. KubeVirt also updates
+ * the VM right after its protection is removed, so the patch is recomputed after a conflict.
  */
 export async function applyChange(where: MachineInCluster, task: ChangeTask, change: HardwareChange): Promise<void> {
   const { metadata } = encodeChangeTask({ ...task, isChanged: true });
@@ -87,14 +87,14 @@ export async function applyChange(where: MachineInCluster, task: ChangeTask, cha
         throw error;
       }
     }
-    // A dry patch of nothing answers with the machine as it is now, which the page's watch may not have yet.
+    // An empty dry-run patch returns the current VM, which the page's watch may not have yet.
     machine = await patchMachine(where, {}, true);
     spec = await planAgain(where, machine, task);
   }
   throw new Error(`Something else keeps changing ${machine.metadata.name}. Try again in a moment.`);
 }
 
-/** The patch for the machine as it is `now`. Throws unless that is still the change which the user has agreed to. */
+/** Recomputes the patch for the current VM. Throws unless it is still the change that the user confirmed. */
 async function planAgain(where: MachineInCluster, now: ClusterObject, task: ChangeTask): Promise<Json> {
   const { name } = now.metadata;
   const listed = await call<Known<readonly Json[]>>({ verb: "list", ...placeOf(where), kind: "PersistentVolumeClaim" });
@@ -103,7 +103,7 @@ async function planAgain(where: MachineInCluster, now: ClusterObject, task: Chan
     planHardwareChange({ name, spec: readOriginalSpec(machine), claims }, task.fields);
   const describe = (machine: ClusterObject): string => JSON.stringify([findChangeTask(machine), plan(machine).says]);
   if (describe(now) !== describe(where.machine)) {
-    throw new Error(`Somebody else has changed ${name} meanwhile. See whether this is still what you want.`);
+    throw new Error(`Someone else has changed ${name} in the meantime. Review the change and try again.`);
   }
   return plan(now).patch;
 }

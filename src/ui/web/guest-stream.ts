@@ -1,4 +1,4 @@
-/** A connection to a guest's screen or serial line, made again by itself for as long as that makes sense. */
+/** A connection to a VM's VNC or serial console. It reconnects automatically unless the error is permanent. */
 import { useCallback, useEffect, useRef, useState } from "react";
 import { STREAM_REFUSED } from "../api/console-protocol.ts";
 import { decideReturn, STREAM_CLOSES, STREAM_PROTOCOL } from "../../api/guest-streams.ts";
@@ -8,30 +8,29 @@ import { watchSilence } from "./stream-keepalive.ts";
 
 export type StreamState = {
   readonly phase: "connecting" | "open" | "ended";
-  /** What the user has to know. */
+  /** The status text for the user. */
   readonly says: string;
   /** Another user has the stream, and it can be taken over. */
   readonly isTaken: boolean;
-  /** It is open, and was open before. */
   readonly isAgain?: boolean;
-  /** Where the guest runs, if the connection before this one ended because the guest had changed sides. */
+  /** A message with the VM's new node, if the previous connection ended because of a failover or switchover. */
   readonly move?: string | undefined;
 };
 
-/** Gets a socket that connects, and returns the way to let go of it. */
+/** Attaches a viewer to a connecting socket. Returns a function that detaches it. */
 export type AttachStream = (socket: WebSocket) => () => void;
 
 type Target = { readonly stream: "screen" | "serial"; readonly namespace: string; readonly name: string };
 
-/** For some time after the loss of a node every other attempt may lead there, so the first pauses do not grow. */
+/** For some time after a node fails, every other attempt may be routed to it, so the first retries do not back off. */
 const QUICK_ATTEMPTS = 8;
 const PAUSE_MIN_MS = 500;
 const PAUSE_MAX_MS = 30_000;
 
-/** Refusals that another attempt would meet, too. */
+/** Refusals that a retry would not fix. */
 const FINAL = new Set([400, 401, 403, 404, 409].map((status) => STREAM_REFUSED + status));
 const isTaken = (code: number): boolean => code === STREAM_CLOSES.takenOver || code === STREAM_REFUSED + 409;
-/** The operator's advice is for people whose viewer does not connect again by itself. */
+/** The operator's advice is for people whose viewer does not reconnect automatically. */
 const dropAdvice = (reason: string): string => reason.replace(/: connect again$/, "");
 const findPauseMs = (failedCount: number): number =>
   Math.min(PAUSE_MAX_MS, PAUSE_MIN_MS * 2 ** Math.max(0, failedCount - QUICK_ATTEMPTS));
@@ -78,9 +77,9 @@ export function useGuestStream(
           setState({ phase: "ended", says: reason, isTaken: isTaken(code) });
           return;
         }
-        const says = reason === "" ? "The connection broke off" : dropAdvice(reason);
+        const says = reason === "" ? "Connection lost" : dropAdvice(reason);
         move = code === STREAM_CLOSES.moved ? says : move;
-        setState({ phase: "connecting", says: `${says}. Connecting again`, isTaken: false });
+        setState({ phase: "connecting", says: `${says}. Reconnecting`, isTaken: false });
         timer = setTimeout(open, returns === "atOnce" ? 0 : findPauseMs(failedCount));
         failedCount += 1;
       };

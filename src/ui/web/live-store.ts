@@ -1,6 +1,6 @@
 /**
- * All objects that the pages show, kept up to date over one WebSocket. It connects again by itself, and whoever shows objects always
- * knows whether they are as of now.
+ * Client-side cache of all objects that the pages show, updated over one WebSocket. It reconnects automatically, and
+ * each feed reports whether its data is current.
  */
 import { type ConsoleError, type FeedMessage, type ShownObject, type WatchRequest } from "../api/console-protocol.ts";
 import { WatchConnection } from "./watch-connection.ts";
@@ -16,7 +16,7 @@ export type Feed<T = ShownObject> = {
   readonly liveAtMs: number;
 };
 
-/** Whether the objects are of an earlier moment: they also stay after a refusal, as when a session has ended. */
+/** Returns whether the objects are stale. They are also retained after a refusal, such as an expired session. */
 export const isOutdated = ({ phase, liveAtMs }: Feed<unknown>): boolean =>
   phase === "away" || (phase !== "live" && liveAtMs !== 0);
 
@@ -25,15 +25,15 @@ type Entry = {
   readonly id: number;
   readonly listeners: Set<() => void>;
   objects: Map<string, ShownObject>;
-  /** A list of which not all has arrived. */
+  /** A partially received list. */
   arriving: Map<string, ShownObject> | undefined;
   feed: Feed;
   timer: number | undefined;
 };
 
-/** Many objects change at once; the page is drawn once for all. */
+/** Changes come in bursts, which are batched into one render. */
 const GATHER_MS = 100;
-/** This many watches are kept, enough for all kinds of two clusters. */
+/** Enough for all kinds of two clusters. */
 const KEPT_MAX = 16;
 
 const keyOf = ({ metadata }: ShownObject): string => `${metadata.namespace ?? ""}/${metadata.name}`;
@@ -58,12 +58,12 @@ export class LiveStore {
     },
     onAway: () => {
       for (const entry of this.#entries.values()) {
-        this.#tellAway(entry, "The console's server does not answer.");
+        this.#tellAway(entry, "The console server is not responding.");
       }
     },
   });
 
-  /** When the store connects again by itself; 0 while it is connected. */
+  /** The time of the next reconnection attempt; 0 while connected. */
   get nextAttemptAtMs(): number {
     return this.#line.nextAttemptAtMs;
   }
@@ -72,11 +72,13 @@ export class LiveStore {
     this.#line.connectNow();
   }
 
-  /** Returns the way to end it. What was watched stays while there is room, so that a page that is opened again is there at once. */
+  /**
+   * Returns an unsubscribe function. Unused watches stay cached up to a limit, so that a revisited page renders at once.
+   */
   subscribe(name: FeedName, listener: () => void): () => void {
     const { listeners } = this.#findEntry(name);
     listeners.add(listener);
-    // The other feeds of the page get their listeners in this same turn, and must not be taken for unused.
+    // The page's other feeds subscribe in the same tick, and must not be evicted as unused.
     queueMicrotask(() => {
       this.#makeRoom();
     });
@@ -89,7 +91,7 @@ export class LiveStore {
     return this.#findEntry(name).feed;
   }
 
-  /** Several feeds as one source, whose snapshot is another only when one of them has changed. */
+  /** Combines several feeds into one source, whose snapshot changes identity only when one of them changes. */
   combine(names: readonly FeedName[]): {
     readonly subscribe: (listener: () => void) => () => void;
     readonly read: () => readonly Feed[];
@@ -112,7 +114,7 @@ export class LiveStore {
     };
   }
 
-  /** Asks anew after a refusal. */
+  /** Restarts a watch after a refusal. */
   watchAgain(name: FeedName): void {
     const entry = this.#findEntry(name);
     this.#tell(entry, { phase: "loading" });
@@ -141,7 +143,7 @@ export class LiveStore {
     return entry;
   }
 
-  /** The server allows a tab only so many watches, so those that no page uses any more give way, the oldest first. */
+  /** The server limits the watches per tab, so unused ones are evicted, oldest first. */
   #makeRoom(): void {
     const left = [...this.#entries.values()].filter(({ listeners }) => listeners.size === 0);
     for (const { id, name, timer } of left.slice(0, Math.max(0, this.#entries.size - KEPT_MAX))) {
@@ -176,7 +178,7 @@ export class LiveStore {
         this.#gather(entry);
         break;
       case "away":
-        this.#tellAway(entry, "The API server does not answer.");
+        this.#tellAway(entry, "The API server is not responding.");
         break;
       case "refused":
         this.#tellRefused(entry, message);

@@ -1,4 +1,4 @@
-/** What every page needs: the cluster that is shown, its objects as they are now, and the way to other pages. */
+/** Shared context and hooks for all pages: the current cluster, its live objects, and navigation. */
 import {
   type AnchorHTMLAttributes,
   createContext,
@@ -32,7 +32,7 @@ export type ConsoleState = {
   readonly store: LiveStore;
   readonly cluster: string;
   readonly clusters: ConsoleClusters;
-  /** The only namespace that is shown, for users who may not see all. */
+  /** The namespace filter, for users who cannot list all namespaces. */
   readonly namespace: string | undefined;
   readonly setNamespace: (namespace: string | undefined) => void;
 };
@@ -43,7 +43,7 @@ export const ConsoleProvider = ConsoleContext.Provider;
 export function useConsole(): ConsoleState {
   const state = useContext(ConsoleContext);
   if (state === undefined) {
-    throw new Error("a page stands outside of the shell");
+    throw new Error("useConsole was called outside of ConsoleProvider");
   }
   return state;
 }
@@ -74,7 +74,7 @@ export function goTo(path: string, isReplacing = false): void {
 
 type PageLinkProps = AnchorHTMLAttributes<HTMLAnchorElement> & {
   readonly to: Place;
-  /** Another cluster than the one that is shown. */
+  /** Defaults to the current cluster. */
   readonly cluster?: string;
   readonly query?: Readonly<Record<string, string>>;
   readonly children: ReactNode;
@@ -97,14 +97,14 @@ export function PageLink({ to, cluster, query, children, ...rest }: PageLinkProp
   );
 }
 
-/** All objects of a kind in the cluster that is shown, as far as the user looks. */
+/** Watches all objects of a kind in the current cluster, within the namespace filter. */
 export const useFeed = <T,>(kind: WatchedKind): Feed<T> => useNamedFeed(useFeedName(kind));
 
 export function useNamedFeed<T>(name: FeedName): Feed<T> {
   return present(useFeeds<T>([name])[0], "the feed");
 }
 
-/** One feed for each name, of whichever cluster. */
+/** One feed for each name, in any cluster. */
 export function useFeeds<T>(names: readonly FeedName[]): readonly Feed<T>[] {
   const { store } = useConsole();
   const text = JSON.stringify(names);
@@ -133,7 +133,7 @@ function useOperatorCheck(vmFeed: FeedName): OperatorCheck {
   });
   return useMemo(() => {
     const health: OperatorHealth = feed.objects[0]?.health ?? { tag: "unreadable", why: feed.says };
-    // A page that has lost the API server says so itself, and shows the last state with its age.
+    // A page that has lost the API server reports that separately, and shows the last state with its age.
     const isDisconnected = phase !== "live" && health.tag === "unreadable";
     return {
       isPending: feed.phase === "loading",
@@ -165,7 +165,7 @@ export function useStatusFeed<T extends ShownPolicy | ShownSites>(kind: "DRPolic
   return useMaskedFeed<T>(useFeed<T>(kind), useOperatorCheck(useFeedName("ProtectedVM")), maskConditions);
 }
 
-/** An object never changes: a change is another object. */
+/** Cached by identity: objects are immutable, so a change produces a new object. */
 const summaries = new WeakMap<ShownVm, ShownMachine>();
 
 export function toShownMachine(vm: ShownVm): ShownMachine {
@@ -195,7 +195,7 @@ export function useMachine({ namespace, name }: MachineAddress): {
   };
 }
 
-/** The time, for ages; it moves every few seconds. */
+/** The current time, for ages. Updates every few seconds. */
 export function useNow(everyMs = 5_000): number {
   const [nowMs, setNow] = useState(() => Date.now());
   useEffect(() => {
@@ -209,7 +209,7 @@ export function useNow(everyMs = 5_000): number {
   return nowMs;
 }
 
-/** A right as a SelfSubjectAccessReview names it. */
+/** A permission, as the resource attributes of a SelfSubjectAccessReview. */
 export type Right = {
   readonly group: string;
   readonly resource: string;
@@ -221,7 +221,9 @@ export type Right = {
 type Review = { readonly status?: { readonly allowed?: boolean } };
 const answers = new Map<string, Promise<boolean>>();
 
-/** Says which right the user lacks; undefined if none, or if that is not known yet. The API server decides in the end. */
+/**
+ * Returns a message if the user lacks the permission; undefined if granted or not known yet. The API server enforces it.
+ */
 export function useMissingRight({ group, resource, subresource, verb, namespace }: Right): string | undefined {
   const { cluster } = useConsole();
   const [isAllowed, setAllowed] = useState(true);
@@ -256,7 +258,7 @@ export function useMissingRight({ group, resource, subresource, verb, namespace 
   const where = namespace === undefined ? "" : ` in ${namespace}`;
   return isAllowed
     ? undefined
-    : `You have no right to ${verb} ${[resource, subresource].filter(Boolean).join("/")}${where}.`;
+    : `You have no permission to ${verb} ${[resource, subresource].filter(Boolean).join("/")}${where}.`;
 }
 
 export function useTitle(title: string): void {

@@ -1,4 +1,4 @@
-/** What can be done with a protected VM: each offer of the command line, how it is sent, and how far it is afterwards. */
+/** Operations on a protected VM: for each CLI action, its request and its progress tracking. */
 import { VERIFY_ANNOTATION } from "../../api/requests.ts";
 import {
   askResync,
@@ -32,7 +32,7 @@ import { type Right } from "./live.tsx";
 import { call } from "./api-client.ts";
 import { type Question } from "../../lib/confirmation.ts";
 
-/** What is seen of a request after it was sent. */
+/** The observed state after a request was sent. */
 export type OperationSight = {
   readonly vm: ShownVm | undefined;
   readonly newEvents: readonly KubeEvent[];
@@ -44,11 +44,13 @@ export type Operation = {
   readonly verb: string;
   readonly isDangerous: boolean;
   readonly right: Right;
-  /** Why the operation makes no sense now. */
+  /** The reason why the operation is unavailable. */
   readonly refused?: string | undefined;
   readonly question: Question;
   readonly send: () => Promise<unknown>;
-  /** Whether the object still has the request; it never has for what the operator does not answer. */
+  /**
+   * Returns whether the request is still on the object. Always false for operations that the operator does not acknowledge.
+   */
   readonly isWaiting: (vm: ShownVm | undefined) => boolean;
   readonly judge: (sight: OperationSight) => WaitStep;
 };
@@ -98,20 +100,20 @@ export const switchOver = (cluster: string, vm: ShownVm): Operation => {
 
 /** `what` is `all`, a COMPONENT, a NODE or NODE/COMPONENT. */
 export const clearFault = (cluster: string, vm: ShownVm, what: string, label: string): Operation =>
-  requestOf(cluster, vm, offerClear(vm, what), { label, verb: "Use it again", isDangerous: false });
+  requestOf(cluster, vm, offerClear(vm, what), { label, verb: "Return to service", isDangerous: false });
 
 const failOver = (cluster: string, vm: ShownVm): Operation =>
   requestOf(cluster, vm, offerFailover(vm), { label: "Fail over", verb: "Kill the primary", isDangerous: true });
 
 const resync = (cluster: string, vm: ShownVm): Operation => ({
-  label: "Resync in full",
-  verb: "Copy all of it",
+  label: "Full resync",
+  verb: "Resync",
   isDangerous: false,
   right: rightTo("patch", vm),
   question: askResync(vm),
   send: () => patchVm(cluster, vm, encodeResync(vm, new Date().toISOString())),
   isWaiting: () => false,
-  judge: () => ({ tag: "done", says: `a whole copy of ${vm.metadata.name} is asked for` }),
+  judge: () => ({ tag: "done", says: `requested a full resync of ${vm.metadata.name}` }),
 });
 
 const isTest = ({ spec }: ShownVm): boolean => spec?.recoverFrom?.use === "Test";
@@ -131,7 +133,7 @@ export const endProtection = (cluster: string, vm: ShownVm): Operation => ({
   judge: ({ vm: now }) => decideFarewell(now, vm),
 });
 
-const GONE: WaitStep = { tag: "refused", says: "the ProtectedVM was deleted meanwhile" };
+const GONE: WaitStep = { tag: "refused", says: "the ProtectedVM was deleted in the meantime" };
 
 const changeOf = (
   cluster: string,
@@ -154,21 +156,21 @@ export const startGuest = (cluster: string, vm: ShownVm): Operation => changeOf(
 
 /** Without a policy no more recovery points are sent. */
 export const choosePolicy = (cluster: string, vm: ShownVm, policy: string | undefined): Operation =>
-  changeOf(cluster, vm, offerPolicy(vm, policy), policy === undefined ? "Send no more points" : "Send points");
+  changeOf(cluster, vm, offerPolicy(vm, policy), policy === undefined ? "Stop sending points" : "Send points");
 
 export const sendBack = (cluster: string, vm: ShownVm): Operation =>
-  changeOf(cluster, vm, offerReturn(vm), "Return it");
+  changeOf(cluster, vm, offerReturn(vm), "Fail back");
 
 export const callOffReturn = (cluster: string, vm: ShownVm): Operation =>
-  changeOf(cluster, vm, offerCallOff(vm), "Call the return off");
+  changeOf(cluster, vm, offerCallOff(vm), "Cancel failback");
 
 function verify(cluster: string, vm: ShownVm): Operation {
   const request = { asked: new Date().toISOString(), node: vm.status?.primary?.node };
   const askedOf = ({ metadata }: ShownVm): string | undefined => metadata.annotations?.[VERIFY_ANNOTATION];
   const judge = (now: ShownVm): WaitStep => {
-    // The watch may tell of the patch later than its answer came.
+    // The watch event for the patch may arrive after the patch's response.
     if (askedOf(now) === askedOf(vm)) {
-      return { tag: "waiting", says: "a verification is asked for" };
+      return { tag: "waiting", says: "verification requested" };
     }
     const step = decideVerification(now, request);
     return step.tag === "done" && hasDiffered(now.status?.verification?.last) ? { ...step, tag: "refused" } : step;
@@ -182,12 +184,12 @@ function verify(cluster: string, vm: ShownVm): Operation {
   return changeOf(cluster, vm, change, "Verify");
 }
 
-/** KubeVirt checks the right in the namespace of the side that runs the guest, which may not be the user's. */
+/** KubeVirt checks the permission in the namespace of the primary's VMI, which may not be the user's. */
 function pause(cluster: string, vm: ShownVm): Operation {
   const { verb, ...offer } = offerPause(vm);
   const instance = vm.status?.primary?.vmi ?? { namespace: namespaceOf(vm), name: vm.metadata.name };
   return {
-    ...changeOf(cluster, vm, { ...offer, patch: {} }, verb === "pause" ? "Pause" : "Let it go on"),
+    ...changeOf(cluster, vm, { ...offer, patch: {} }, verb === "pause" ? "Pause" : "Resume"),
     right: {
       group: "subresources.kubevirt.io",
       resource: "virtualmachineinstances",
@@ -199,7 +201,7 @@ function pause(cluster: string, vm: ShownVm): Operation {
   };
 }
 
-/** What the guest needs most as it is now; undefined for a test, which can only be ended. */
+/** Returns the most relevant operation for the VM's state; undefined for a recovery test, which can only be ended. */
 export function findFirstOperation(cluster: string, vm: ShownVm): Operation | undefined {
   if (isTest(vm)) {
     return undefined;

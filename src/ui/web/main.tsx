@@ -1,4 +1,4 @@
-/** The pages of the web console. */
+/** Entry point of the web console's frontend. */
 import { createRoot } from "react-dom/client";
 import "./styles.css";
 import { App } from "./app.tsx";

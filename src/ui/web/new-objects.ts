@@ -1,4 +1,4 @@
-/** Makes the objects of a form. */
+/** Creates the objects that a form describes. */
 import { API_VERSION } from "../../api/custom-resource.ts";
 import { RECOVERY_ASKED_BY_ANNOTATION } from "../../api/recover-from.ts";
 import { type NewProtectedVm } from "../core/new-protection.ts";
@@ -17,7 +17,7 @@ export const asProtectedVm = (wanted: NewProtectedVm): NewObject => ({
   ...wanted,
 });
 
-/** With `isDry` the API server only says whether it would take the object. */
+/** With `isDry` this is a server-side dry run. */
 export async function makeObject(cluster: string, { kind, metadata, spec }: NewObject, isDry: boolean): Promise<void> {
   const isTakeover = readText(spec, "recoverFrom", "use") === "Takeover";
   // The vault records who takes a guest over.

@@ -1,4 +1,4 @@
-/** Begins and ends the maintenance of a node, as `kubectl twinrun maintenance` does. */
+/** Starts and ends the maintenance of a node, as `kubectl twinrun maintenance` does. */
 import { decideBeginning, encodeBeginning, encodeEnd, type MaintenanceFacts } from "../core/node-maintenance.ts";
 import { findMaintenance } from "../../cluster/core/objects/maintenance.ts";
 import { type Node } from "../../cluster/core/objects/object-views.ts";
@@ -11,8 +11,8 @@ const patchNode = (cluster: string, { metadata }: Node, patch: Readonly<Record<s
 const LOOK_EVERY_MS = 100;
 
 /**
- * If two maintenances begin at the same moment on two nodes, neither may go on: each looks again and removes its mark. A watch tells
- * changes in their order, so whoever sees the own mark sees every earlier one.
+ * If maintenance starts on two nodes at the same moment, neither may continue: each checks again and removes its
+ * annotation. A watch delivers changes in order, so a client that sees its own annotation has seen every earlier one.
  */
 export async function beginMaintenance(
   cluster: string,

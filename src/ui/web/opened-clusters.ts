@@ -1,6 +1,6 @@
-/** The clusters that the user has looked at in this tab. The list of machines keeps an eye on them from any other cluster. */
+/** The clusters that the user has opened in this tab. The VM list watches them from any other cluster. */
 
-/** `namespace` is the only one that the user has looked at there. */
+/** `namespace` is the user's namespace filter in that cluster. */
 export type OpenedCluster = { readonly cluster: string; readonly namespace?: string | undefined };
 
 const ITEM = "twinrun-opened-clusters";

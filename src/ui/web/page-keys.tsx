@@ -1,11 +1,11 @@
-/** The keys that work on every page, and the list of them. */
+/** Global keyboard shortcuts and their help dialog. */
 import { Fragment, type ReactNode, useEffect, useId, useRef, useState } from "react";
 import { flushSync } from "react-dom";
 import { goTo, useConsole } from "./live.tsx";
 import { Button } from "./components/button.tsx";
 import { writePath } from "./route.ts";
 
-/** The entries of the navigation; `g` and the key lead there. */
+/** The navigation entries. `g` followed by the key opens the page. */
 export const NAVIGATION = [
   { tag: "machines", says: "Virtual machines", key: "v" },
   { tag: "services", says: "Services", key: "m" },
@@ -19,14 +19,14 @@ export const NAVIGATION = [
 ] as const;
 
 const KEYS = [
-  ["/", "Find a machine"],
+  ["/", "Find a VM"],
   ...NAVIGATION.map(({ key, says }) => [`g ${key}`, says] as const),
   ["?", "This list"],
   ["Esc", "Close a dialog or a menu"],
-  ["Ctrl+]", "Leave a screen or a serial line"],
+  ["Ctrl+]", "Leave the VNC or serial console"],
 ] as const;
 
-/** Listens to the keys, and is the button that lists them. */
+/** Installs the shortcuts, and renders the button that lists them. */
 export function PageKeys(): ReactNode {
   const [isListing, setListing] = useState(false);
   useKeys(setListing);
@@ -38,7 +38,7 @@ export function PageKeys(): ReactNode {
           setListing(true);
         }}
       >
-        Keys
+        Shortcuts
       </Button>
       {isListing && (
         <KeyList
@@ -59,7 +59,7 @@ function KeyList({ onClose }: { readonly onClose: () => void }): ReactNode {
   }, []);
   return (
     <dialog ref={ref} className="tw-dialog" aria-labelledby={id} onClose={onClose}>
-      <h2 id={id}>Keys</h2>
+      <h2 id={id}>Shortcuts</h2>
       <dl className="tw-key-list">
         {KEYS.map(([keys, says]) => (
           <Fragment key={keys}>
@@ -72,7 +72,7 @@ function KeyList({ onClose }: { readonly onClose: () => void }): ReactNode {
           </Fragment>
         ))}
       </dl>
-      <p>In a field, a screen or a serial line, what you type goes there.</p>
+      <p>Shortcuts are disabled in input fields and in the VNC and serial consoles.</p>
       <div className="tw-dialog__do">
         <Button onPress={() => ref.current?.close()}>Close</Button>
       </div>
@@ -88,7 +88,7 @@ const isForPage = ({ target, ctrlKey, metaKey, altKey }: KeyboardEvent): boolean
 function focusSearch(cluster: string): void {
   const path = writePath({ cluster, place: { tag: "machines" } });
   if (location.pathname !== path) {
-    // The field has to be there before the next key comes.
+    // The field must be rendered before the next keystroke.
     flushSync(() => {
       goTo(path);
     });

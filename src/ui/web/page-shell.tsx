@@ -1,4 +1,4 @@
-/** The frame around every page: the way to the others, the cluster, who is signed in, light or dark, the version. */
+/** The layout around every page: navigation, cluster selector, current user, theme switch and version. */
 import { type ReactNode, useEffect, useState } from "react";
 import { version } from "../../../package.json";
 import { goTo, PageLink, useConsole } from "./live.tsx";
@@ -93,7 +93,7 @@ function NamespaceNote(): ReactNode {
   );
 }
 
-/** Nothing is shown while the API server has not said who the user is. Each cluster may know the user by another name. */
+/** Empty until the API server returns the user's name, which can differ between clusters. */
 function UserName(): ReactNode {
   const { cluster } = useConsole();
   const [user, setUser] = useState("");

@@ -1,4 +1,4 @@
-/** The address of each page: `/CLUSTER/machines/NAMESPACE/NAME`, for example. It can be sent to somebody else. */
+/** Client-side routes, such as `/CLUSTER/machines/NAMESPACE/NAME`. Every page has a URL that can be shared. */
 
 const PLAIN = [
   "machines",
@@ -31,7 +31,7 @@ export function writePath({ cluster, place }: Route): string {
   return `/${[cluster, ...parts].map(encodeURIComponent).join("/")}`;
 }
 
-/** Undefined for an address that has no cluster; what is unknown below a cluster leads to its machines. */
+/** Returns undefined for a path without a cluster. An unknown path below a cluster maps to its VM list. */
 export function parsePath(path: string): Route | undefined {
   const [cluster = "", first, namespace, name, last] = path.split("/").slice(1).map(decodePart);
   if (cluster === "") {

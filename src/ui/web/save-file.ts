@@ -1,4 +1,4 @@
-/** Has the browser save `content` as a download with this name. */
+/** Saves `content` as a download with this name. */
 export function saveFile(name: string, content: Blob): void {
   const link = document.createElement("a");
   link.download = name;

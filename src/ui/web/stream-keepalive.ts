@@ -1,15 +1,14 @@
-/** Finds out that the WebSocket of a screen or a serial line is dead: a browser would need minutes for that, or never notice. */
+/**
+ * Liveness check for the WebSocket of a VNC or serial console. A browser takes minutes to detect a dead one, if it ever does.
+ */
 import { BEAT_MS } from "../api/console-protocol.ts";
 
-/**
- * The time limits in beats: until the socket is open, until the server has reached the guest, and between two signs of
- * life.
- */
+/** Timeouts in heartbeat intervals: until the socket is open, until the server has reached the VM, and between messages. */
 const LIMITS = { opening: 2, reaching: 40, flowing: 4 };
 
 /**
- * Calls `onSilence` once if the server is silent for too long. `missedCount` says how many sockets before this one never opened;
- * after a few of them the line is taken to be slow. Returns the way to end it.
+ * Calls `onSilence` once if the server is silent for too long. `missedCount` is the number of earlier sockets that
+ * never opened; after a few of them the link is assumed to be slow. Returns a function that stops the check.
  */
 export function watchSilence(socket: WebSocket, missedCount: number, onSilence: () => void): () => void {
   let beatsLeft = LIMITS.opening + Math.max(0, missedCount - 3);

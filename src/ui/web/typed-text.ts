@@ -1,4 +1,4 @@
-/** The keys of a text or a button on the screen's keyboard, whose layout is the American one unless the guest was told another. */
+/** Maps text and key combinations to VNC key presses. Assumes the US layout, the default unless the guest sets another. */
 
 export type KeyPress = { readonly keysym: number; readonly isShifted: boolean };
 
@@ -14,13 +14,13 @@ export const listKeyPresses = (text: string): readonly KeyPress[] =>
     return { keysym, isShifted: /[A-Z~!@#$%^&*()_+{}|:"<>?]/.test(letter) };
   });
 
-/** `code` is the key's place on the keyboard, as a browser names it. */
+/** `code` is the physical key, as in KeyboardEvent.code. */
 export type ChordKey = readonly [keysym: number, code: string];
 
 const CTRL: ChordKey = [0xffe3, "ControlLeft"];
 const ALT: ChordKey = [0xffe9, "AltLeft"];
 
-/** Keys that are held together, and that the user's own system or browser would keep for itself. */
+/** Key combinations that the user's OS or browser would intercept. */
 export const KEY_CHORDS: Readonly<Record<string, readonly ChordKey[]>> = {
   "Ctrl Alt Del": [CTRL, ALT, [0xffff, "Delete"]],
   "Ctrl Alt F1": [CTRL, ALT, [0xffbe, "F1"]],

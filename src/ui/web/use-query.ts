@@ -1,4 +1,4 @@
-/** Something that a page asks the server for once, and not by a watch. */
+/** Hook for a one-time server query, as opposed to a watch. */
 import { useCallback, useEffect, useMemo, useState } from "react";
 import { type CallRequest } from "../api/console-protocol.ts";
 import { type ClusterObject } from "../../cluster/core/objects/cluster-objects.ts";
@@ -8,7 +8,7 @@ import { useConsole } from "./live.tsx";
 import { call } from "./api-client.ts";
 
 export type QueryResult<T> = {
-  /** The last answer; it stays while the same is asked again, and when that fails. */
+  /** The last response. It is retained while the same query is refetched, and if that fails. */
   readonly value: T | undefined;
   readonly answeredAtMs: number;
   readonly trouble: string;
@@ -24,7 +24,7 @@ type Heard<T> = {
   readonly atMs?: number;
 };
 
-/** Nothing is asked while `request` is undefined. */
+/** Nothing is fetched while `request` is undefined. */
 export function useQuery<T>(request: CallRequest | undefined): QueryResult<T> {
   const question = JSON.stringify(request ?? null);
   const [attempt, setAttempt] = useState(0);
@@ -73,7 +73,7 @@ export function useQuery<T>(request: CallRequest | undefined): QueryResult<T> {
 type ListedKind = Extract<CallRequest, { verb: "list" }>["kind"];
 
 export type Listing = {
-  /** None where the user may not list them: a form works without its choices. */
+  /** Empty if the user may not list them: a form works without its choices. */
   readonly objects: readonly ClusterObject[];
   readonly names: readonly string[];
   readonly isLoading: boolean;

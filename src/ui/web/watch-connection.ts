@@ -1,22 +1,23 @@
 /**
- * The tab's WebSocket for its watches, made again for as long as the tab is open.
+ * The tab's watch WebSocket, which reconnects for as long as the tab is open.
  *
- * People look at the console when a node has died, and that node may have carried this replica of the console. It says no goodbye,
- * and for most of a minute Kubernetes still sends some new connections to it. So silence is noticed within seconds, and the first
- * attempts are short and many. A silent socket is kept until another one is open, because its server may only have been busy.
+ * People open the console when a node has failed, and that node may have hosted this console replica. It does not close
+ * its connections, and for almost a minute Kubernetes still routes some new ones to it. So silence is detected within
+ * seconds, and the first retries are short and frequent. A silent socket is kept until another is open, because its
+ * server may only be busy.
  */
 import { BEAT_MS, WATCH_PROTOCOL } from "../api/console-protocol.ts";
 import { openSocket, renewSession } from "./api-client.ts";
 
 export type WatchLineListener = {
-  /** A new socket is open, and its server knows of no watch yet. */
+  /** A new socket is open, and its server has no watches yet. */
   readonly onOpen: () => void;
   readonly onMessage: (text: string) => void;
-  /** The server cannot be reached; is called again after each attempt that fails. */
+  /** The server cannot be reached. Called again after each failed attempt. */
   readonly onAway: () => void;
 };
 
-/** Silence is counted in ticks and not by the clock, so that a page that was busy itself does not blame the server. */
+/** Silence is counted in ticks, not wall time, so that a busy page is not mistaken for a dead server. */
 const TICK_MS = BEAT_MS / 2;
 const DOUBT_TICKS = 5;
 const AWAY_TICKS = 14;
@@ -33,7 +34,7 @@ export class WatchConnection {
   #timer: number | undefined;
   #silentTicks = 0;
   #failedCount = 0;
-  /** How long the last socket took to open; an attempt gets three times as long. */
+  /** The last socket's connect time. An attempt times out after three times as long. */
   #openedInMs = 1_000;
   #nextAttemptAtMs = 0;
 
@@ -48,7 +49,7 @@ export class WatchConnection {
     });
   }
 
-  /** When the next attempt begins; 0 unless the line waits for it. */
+  /** The time of the next attempt; 0 if none is scheduled. */
   get nextAttemptAtMs(): number {
     return this.#nextAttemptAtMs;
   }
@@ -59,7 +60,7 @@ export class WatchConnection {
     }
   }
 
-  /** Without a socket nothing is sent: `onOpen` says when to ask again. */
+  /** Drops the message if no socket is open. The caller resends in `onOpen`. */
   send(text: string): void {
     if (this.#socket?.readyState === WebSocket.OPEN) {
       this.#socket.send(text);
@@ -80,7 +81,7 @@ export class WatchConnection {
 
   #attempt(): void {
     this.#endAttempt();
-    // A computer that has slept has a token that has ended.
+    // The token may have expired while the computer was asleep.
     const timer = setTimeout(() => {
       void renewSession().then(() => {
         if (this.#timer === timer) {

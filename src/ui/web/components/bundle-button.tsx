@@ -1,4 +1,4 @@
-/** The button for `kubectl twinrun logs`: saves a support bundle of the cluster, with all its machines or with one. */
+/** The button for `kubectl twinrun support-bundle`: saves a support bundle of the cluster, with all of its VMs or one. */
 import { type ReactNode, useState } from "react";
 import { BUNDLE_LINES_MAX } from "../../api/console-protocol.ts";
 import { type SupportBundle } from "../../api/support-bundle.ts";
@@ -12,15 +12,15 @@ import { ConfirmButton } from "./confirm-button.tsx";
 import { SelectField, TextField } from "./form-controls.tsx";
 
 const QUESTION = {
-  asks: "Save objects, events and logs for the person who helps you?",
+  asks: "Save a support bundle with objects, events and logs?",
   explains: [
     "Secrets are never read. Passwords, tokens, keys, cloud-init data and the environment of containers are removed from everything else.",
-    "Look through the archive all the same before you send it.",
+    "Review the archive anyway before you send it.",
   ],
 };
 
 const PERIODS = [
-  ["", "All that is kept"],
+  ["", "All available"],
   ["3600", "The last hour"],
   ["86400", "The last day"],
 ] as const;
@@ -51,8 +51,13 @@ export function BundleButton({ of }: { readonly of: MachineAddress | undefined }
   return (
     <ConfirmButton label="Support bundle" verb="Save" question={QUESTION} onConfirm={save}>
       <SelectField says="Logs" options={PERIODS} value={seconds} onChange={setSeconds} />
-      <TextField says="Lines of each container" hint="The newest are taken." value={lines} onChange={setLines} />
-      <p role="status">{isCollecting && "It is being collected, which may take some minutes."}</p>
+      <TextField
+        says="Lines per container"
+        hint="The most recent lines are included."
+        value={lines}
+        onChange={setLines}
+      />
+      <p role="status">{isCollecting && "Collecting. This may take a few minutes."}</p>
     </ConfirmButton>
   );
 }

@@ -3,10 +3,10 @@ import { type ReactNode, type RefObject, useId, useLayoutEffect, useRef, useStat
 type ButtonProps = {
   readonly children: ReactNode;
   readonly onPress?: () => void;
-  /** It sends its form, which has to refuse by itself. */
+  /** Submits its form even when disabled, so the form must do its own check. */
   readonly isSubmit?: boolean;
   readonly look?: "primary" | "secondary" | "danger" | "link";
-  /** Why the action is not possible now. The button stays, and shows the reason on hover, on focus and when it is pressed. */
+  /** The reason why the action is unavailable. The button stays visible, and shows it on hover, focus and press. */
   readonly refused?: string | undefined;
 };
 
@@ -54,7 +54,7 @@ type ReasonProps = {
   readonly isShown: boolean;
 };
 
-/** A popover lies above menus and dialogs and takes no room, so nothing moves under the user's finger. */
+/** A popover renders above menus and dialogs and causes no layout shift. */
 function Reason({ id, says, button, isShown }: ReasonProps): ReactNode {
   const ref = useRef<HTMLSpanElement>(null);
   useLayoutEffect(() => {
@@ -84,7 +84,7 @@ function Reason({ id, says, button, isShown }: ReasonProps): ReactNode {
 
 const GAP_PX = 8;
 
-/** Below the button, or above it where the window ends; never beyond a side of the window. */
+/** Positions the popover below the button, or above it if it does not fit, and always within the viewport's width. */
 function placeReason(reason: HTMLElement, { left, top, bottom }: DOMRect): void {
   const { clientWidth, clientHeight } = document.documentElement;
   const { offsetWidth, offsetHeight } = reason;

@@ -1,4 +1,4 @@
-/** A table of the command line, with its columns and its words. On a phone each row is a block. */
+/** Renders a CLI table with the same columns and text. On a phone each row is a block. */
 import { type ReactNode } from "react";
 import { type Column } from "../../../lib/table.ts";
 
@@ -7,7 +7,7 @@ type ColumnTableProps<Row> = {
   /** The first column names the row. */
   readonly columns: readonly Column<Row>[];
   readonly rows: readonly Row[];
-  /** What stands in the first column instead of its text. */
+  /** Custom content for the first column. */
   readonly renderName?: (row: Row) => ReactNode;
 };
 

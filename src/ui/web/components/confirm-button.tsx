@@ -1,4 +1,4 @@
-/** A button that asks before it does something. */
+/** A button that opens a confirmation dialog. */
 import { type ReactNode, useState } from "react";
 import { Button } from "./button.tsx";
 import { ConfirmDialog } from "./confirm-dialog.tsx";
@@ -7,12 +7,12 @@ import { type Question } from "../../../lib/confirmation.ts";
 type AskingButtonProps = {
   readonly label: string;
   readonly question: Question;
-  /** The word on the dialog's button; the label if there is none. */
+  /** The text of the dialog's button. Defaults to the label. */
   readonly verb?: string;
   readonly look?: "primary" | "secondary" | "danger" | "link" | undefined;
   readonly isDangerous?: boolean;
   readonly refused?: string | undefined;
-  /** Whether the question is to be asked; a form shows what is wrong with it instead. */
+  /** Returns false to keep the dialog closed, so that a form can show its errors instead. */
   readonly attempt?: () => boolean;
   /** May throw an error whose message is shown. The signal is aborted when the user closes the dialog. */
   readonly onConfirm: (closed: AbortSignal) => Promise<unknown>;

@@ -1,9 +1,9 @@
 /**
- * Asks before something is changed, with the words of the command line. The browser keeps the focus inside, and Escape closes it.
+ * Confirmation dialog, with the same text as the CLI. The browser traps the focus, and Escape closes it.
  *
- * The object may change while the dialog is open, by the dialog's own request or by somebody else's, and the page may then offer
- * another thing in the same place: to end what was to be begun. The dialog keeps the question that it was opened with, and refuses
- * to go on while the page has another one.
+ * The object may change while the dialog is open, through the dialog's own request or someone else's, and the page may
+ * then offer a different action in the same place, such as stop instead of start. The dialog keeps the prompt that it
+ * was opened with, and cannot be confirmed while the page has a different one.
  */
 import { type SyntheticEvent, type ReactNode, useEffect, useId, useRef, useState } from "react";
 import { Button } from "./button.tsx";
@@ -11,10 +11,10 @@ import { type Question } from "../../../lib/confirmation.ts";
 
 type QuestionDialogProps = {
   readonly question: Question;
-  /** What the button does. */
+  /** The text of the confirm button. */
   readonly verb: string;
   readonly isDangerous: boolean;
-  /** Why it cannot be done any more. */
+  /** The reason why the action is no longer available. */
   readonly refused?: string | undefined;
   /** May throw an error whose message is shown. The signal is aborted when the user closes the dialog. */
   readonly onConfirm: (closed: AbortSignal) => Promise<unknown>;
@@ -23,10 +23,9 @@ type QuestionDialogProps = {
   readonly children?: ReactNode;
 };
 
-const OVERTAKEN =
-  "Something has changed meanwhile, and this cannot be done any more. Cancel, and look at the page again.";
+const OVERTAKEN = "The state has changed, and this action is no longer available. Cancel and review the page.";
 
-/** The props for as long as they are about the first question, else the last ones that were. */
+/** Returns the current props while they have the original prompt, and otherwise the last ones that did. */
 function useOwnProps(props: QuestionDialogProps): QuestionDialogProps {
   const kept = useRef(props);
   const { asks, word } = kept.current.question;
@@ -44,7 +43,7 @@ function findRefusal(
   typed: string,
 ): string | undefined {
   if (isSending) {
-    return "It is under way.";
+    return "In progress.";
   }
   return obstacle ?? (word === undefined || typed === word ? undefined : `Type ${word} first.`);
 }
@@ -56,7 +55,7 @@ export function ConfirmDialog(props: QuestionDialogProps): ReactNode {
   const id = useId();
   const [typed, setTyped] = useState("");
   const [trouble, setTrouble] = useState<string | undefined>();
-  // The question as it was when it was confirmed, while its request is under way.
+  // A snapshot of the confirmation, displayed while its request is in flight.
   const [confirmed, setConfirmed] = useState<Question | undefined>();
   const [closing] = useState(() => new AbortController());
   const { asks, explains, word } = confirmed ?? question;
@@ -123,7 +122,7 @@ function WordField({ word, typed, onChange }: WordFieldProps): ReactNode {
   return (
     <label className="tw-field">
       <span>
-        Type <b>{word}</b> to go on
+        Type <b>{word}</b> to confirm
       </span>
       <input
         value={typed}

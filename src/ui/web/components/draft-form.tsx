@@ -1,4 +1,4 @@
-/** A form that makes objects in two steps: doctor and the API server are asked first, and the user sees what will be made. */
+/** A form that creates objects in two steps. The first runs doctor and a server-side dry run, and shows a preview. */
 import { type ReactNode, useRef, useState } from "react";
 import { GROUP } from "../../../api/custom-resource.ts";
 import { type Finding, type FindingGroup } from "../../doctor/core/findings.ts";
@@ -17,29 +17,29 @@ import { ConfirmDialog } from "./confirm-dialog.tsx";
 import { type Question } from "../../../lib/confirmation.ts";
 
 type DraftFormProps = {
-  /** Whether the fields are right; it shows what is not. */
+  /** Validates the fields and displays their errors. */
   readonly attempt: () => boolean;
-  /** The objects to make, in the order in which they are made. */
+  /** The objects to create, in order. */
   readonly objects: readonly NewObject[];
-  /** The ProtectedVM that doctor is to look at; none for a guest that is not here yet. */
+  /** The ProtectedVM for doctor to check. Omitted for a VM that is not in this cluster yet. */
   readonly examined?: NewObject;
   readonly verb: string;
-  /** Asked last, where a mistake would cost data. */
+  /** A final confirmation, for actions where a mistake would lose data. */
   readonly question?: Question | undefined;
   readonly refusal?: string | undefined;
-  /** Where the user goes on. */
+  /** The page to open afterwards. */
   readonly then: Place;
   readonly children: ReactNode;
 };
 
-/** `draft` is the objects as text: what was said of other objects does not count. */
+/** `draft` is the serialized objects. The result applies only while they are unchanged. */
 type Verdict = { readonly draft: string; readonly findings?: readonly Finding[]; readonly trouble?: string };
 
 function useDraft({ objects, examined, then }: DraftFormProps) {
   const { cluster, clusters } = useConsole();
   const draft = JSON.stringify(objects);
   const [verdict, setVerdict] = useState<Verdict>({ draft: "" });
-  /** An object that was made before a later one was refused is not made again. */
+  /** An object that was created before a later one failed is skipped on retry. */
   const made = useRef(new Set<string>());
   const isLeft = (object: NewObject): boolean => !made.current.has(JSON.stringify(object));
   const check = async (): Promise<void> => {
@@ -71,7 +71,7 @@ function useDraft({ objects, examined, then }: DraftFormProps) {
   const fail = (error: unknown): void => {
     const there = objects
       .filter((object) => !isLeft(object))
-      .map(({ kind, metadata }) => ` ${kind} ${metadata.name} is made, and stays switched off until it is protected.`);
+      .map(({ kind, metadata }) => ` ${kind} ${metadata.name} was created, and stays stopped until it is protected.`);
     setVerdict({ draft, trouble: `${toSentence(messageOf(error))}${there.join("")}` });
   };
   const { findings, trouble }: Partial<Verdict> = verdict.draft === draft ? verdict : {};
@@ -112,12 +112,12 @@ export function DraftForm(props: DraftFormProps): ReactNode {
         {trouble !== undefined && <NoticeBox tone="danger" title={trouble} />}
         {findings !== undefined && (
           <section className="tw-section" aria-labelledby="draft">
-            <h2 id="draft">What will be made</h2>
-            <p role="status">The API server would take this. Apply it here, or copy it to Git.</p>
+            <h2 id="draft">Objects to create</h2>
+            <p role="status">The API server accepted the dry run. Apply it here, or copy it to Git.</p>
             <FindingList findings={findings} />
-            <ManifestBox says="YAML of what will be made" objects={objects} />
+            <ManifestBox says="YAML of the objects to create" objects={objects} />
             {mustMend(findings) && (
-              <TickField says="Make it although a check failed" value={force} onChange={setForce} />
+              <TickField says="Create despite the failed check" value={force} onChange={setForce} />
             )}
           </section>
         )}
@@ -125,7 +125,7 @@ export function DraftForm(props: DraftFormProps): ReactNode {
           <Button look="primary" isSubmit refused={refusal}>
             {findings === undefined ? "Check" : verb}
           </Button>
-          <span role="status">{isBusy && "Asking the cluster"}</span>
+          <span role="status">{isBusy && "Waiting for the cluster"}</span>
         </div>
       </form>
       {isAsking && question !== undefined && (
@@ -152,7 +152,7 @@ function useRefusal(
 ): string | undefined {
   const namespace = objects[0]?.metadata.namespace ?? "";
   const missingRight = useMissingRight({ group: GROUP, resource: "protectedvms", verb: "create", namespace });
-  // Without a namespace the question was about all of them, and the field says what is missing.
+  // Without a namespace the access review was cluster-wide; the field's own error is more useful.
   const ofRight = namespace === "" ? undefined : missingRight;
-  return refusal ?? ofRight ?? (mustMend(findings) && !isForced ? "A check has failed: mend that first." : undefined);
+  return refusal ?? ofRight ?? (mustMend(findings) && !isForced ? "A check has failed: fix that first." : undefined);
 }

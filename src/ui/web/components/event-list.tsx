@@ -1,4 +1,4 @@
-/** Events, the latest first: of ProtectedVMs, or all that `kubectl twinrun events` shows of one machine. */
+/** Event list, newest first: the events of ProtectedVMs, or everything that `kubectl twinrun events` shows for one VM. */
 import { type ReactNode } from "react";
 import { isEventOf, listEventSubjects } from "../../core/event-subjects.ts";
 import { toSentence } from "../../core/protection-summary.ts";
@@ -17,7 +17,7 @@ const EVENTS_MAX = 200;
 
 type EventListProps = {
   readonly events: readonly KubeEvent[];
-  /** Where the events come from. That there are none is said only if all of these are as of now. */
+  /** The sources of the events. An empty list is reported as "none" only if all of them are live. */
   readonly feeds: readonly Feed<unknown>[];
   readonly ofWhat?: string;
 };
@@ -26,7 +26,7 @@ export function EventList({ events, feeds, ofWhat = "" }: EventListProps): React
   const nowMs = useNow();
   if (events.length === 0) {
     const isKnown = feeds.every(({ phase }) => phase === "live");
-    const otherwise = feeds.some(({ phase }) => phase === "loading") ? "Loading" : "No event can be seen from here.";
+    const otherwise = feeds.some(({ phase }) => phase === "loading") ? "Loading" : "Events are unavailable.";
     return <p>{isKnown ? `Kubernetes keeps events for an hour, and there are none${ofWhat}.` : otherwise}</p>;
   }
   return (
@@ -41,7 +41,7 @@ export function EventList({ events, feeds, ofWhat = "" }: EventListProps): React
   );
 }
 
-/** One watch for each object of the machine, because a namespace has the events of all its pods as well. */
+/** One watch for each object of the VM, because a namespace has the events of all its pods as well. */
 export function MachineEvents({ vm }: { readonly vm: ShownVm }): ReactNode {
   const { cluster, clusters } = useConsole();
   const subjects = listEventSubjects([vm], clusters.systemNamespace);
@@ -56,7 +56,7 @@ export function MachineEvents({ vm }: { readonly vm: ShownVm }): ReactNode {
   );
   return (
     <>
-      <EventList events={events} feeds={feeds} ofWhat={` of ${vm.metadata.name}`} />
+      <EventList events={events} feeds={feeds} ofWhat={` for ${vm.metadata.name}`} />
       {closed.size > 0 && <p>You cannot see its events in {[...closed].join(", ")}.</p>}
     </>
   );

@@ -1,6 +1,6 @@
 import { type ReactNode } from "react";
 
-/** Names with their values; those without a value are left out. */
+/** A description list of names and values. Entries without a value are omitted. */
 export function FactList({
   facts,
 }: {

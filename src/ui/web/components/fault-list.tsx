@@ -1,4 +1,4 @@
-/** What failed, what was done about it, and what a person should do. */
+/** Fault list: each failed component, the automatic action taken, and the remedy. */
 import { type ReactNode, useState } from "react";
 import { type FaultStatus } from "../../../api/fault.ts";
 import { toSentence } from "../../core/protection-summary.ts";
@@ -13,17 +13,17 @@ import { OperationButton, type SentOperation } from "./operation-button.tsx";
 const WORDS: Readonly<Record<FaultStatus["state"], string>> = {
   Isolated: "Isolated",
   OutOfService: "Out of service",
-  InService: "Works again",
+  InService: "Back in service",
 };
 const ORDER: readonly FaultStatus["state"][] = ["Isolated", "OutOfService", "InService"];
-/** The loss of one node is a fault of each of its guests; the worst are the first. */
+/** A node failure is a fault for each of its VMs, so the list can be long. The most severe come first. */
 const ROWS_AT_FIRST = 100;
 
 type FaultListProps = {
   readonly vms: readonly ShownVm[];
   readonly nowMs: number;
   readonly onSent: (sent: SentOperation) => void;
-  /** On a page of its own each fault names its machine. */
+  /** On a page of its own each fault names its VM. */
   readonly isPage?: boolean;
 };
 
@@ -67,7 +67,7 @@ export function FaultList({ vms, nowMs, onSent, isPage = false }: FaultListProps
                 </p>
               )}
               <OperationButton
-                operation={clearFault(cluster, vm, what, state === "Isolated" ? "Use it again" : "Clear")}
+                operation={clearFault(cluster, vm, what, state === "Isolated" ? "Return to service" : "Clear")}
                 vm={vm}
                 look={state === "Isolated" ? "secondary" : "link"}
                 onSent={onSent}
@@ -90,7 +90,7 @@ export function FaultList({ vms, nowMs, onSent, isPage = false }: FaultListProps
   );
 }
 
-/** Clears all faults of a machine, those of one node, or those of one component on every node. */
+/** Clears all faults of a VM, those of one node, or those of one component on every node. */
 function ClearSeveral({ vm, onSent }: { readonly vm: ShownVm } & Pick<FaultListProps, "onSent">): ReactNode {
   const { cluster } = useConsole();
   const [given, setGiven] = useState("all");

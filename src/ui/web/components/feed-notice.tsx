@@ -1,4 +1,4 @@
-/** Says when what stands on a page is not as of now, and what the user can do about it. */
+/** Alert for a page whose data is stale or unavailable, with the actions that the user can take. */
 import { type ReactNode, useState } from "react";
 import { type WatchedKind } from "../../api/console-protocol.ts";
 import { writeAge } from "../../../lib/age.ts";
@@ -18,7 +18,7 @@ export function FeedNotice({ feed, kind }: FeedNoticeProps): ReactNode {
 }
 
 const sayAge = (liveAtMs: number, nowMs: number): string =>
-  liveAtMs === 0 ? "" : ` What you see is ${writeAge(Math.max(0, nowMs - liveAtMs))} old.`;
+  liveAtMs === 0 ? "" : ` This data is ${writeAge(Math.max(0, nowMs - liveAtMs))} old.`;
 
 function AwayNotice({ feed: { says, liveAtMs } }: Pick<FeedNoticeProps, "feed">): ReactNode {
   const { store } = useConsole();
@@ -91,7 +91,7 @@ function SignInAgain(): ReactNode {
   );
 }
 
-/** A form in which users who have rights in only some namespaces name one. */
+/** Namespace input for users who have permissions in only some namespaces. */
 function NamespaceForm(): ReactNode {
   const { setNamespace } = useConsole();
   const [name, setName] = useState("");
@@ -112,7 +112,7 @@ function NamespaceForm(): ReactNode {
         }}
       />
       <button type="submit" className="pf-v6-c-button pf-m-secondary">
-        Look there
+        Open
       </button>
     </form>
   );

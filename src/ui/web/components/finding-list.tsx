@@ -1,14 +1,14 @@
-/** Findings of doctor, the worst first, each with what to do. */
+/** Doctor's findings with their remedies, most severe first. */
 import { type ReactNode } from "react";
 import { type Finding, type Level, sortFindings } from "../../doctor/core/findings.ts";
 import { type Tone, toSentence } from "../../core/protection-summary.ts";
 import { StateMark } from "./state-mark.tsx";
 
 const LOOKS: Readonly<Record<Level, readonly [Tone, string]>> = {
-  failure: ["needsYou", "To mend"],
-  warning: ["mending", "To look at"],
+  failure: ["needsYou", "Failed"],
+  warning: ["mending", "Warning"],
   unknown: ["off", "Unknown"],
-  note: ["off", "To note"],
+  note: ["off", "Note"],
   ok: ["good", "Ok"],
 };
 

@@ -1,9 +1,9 @@
-/** The fields of forms. What is wrong with a field is said below it, once the user has tried to go on. */
+/** Form fields. A field's validation error appears below it after the first attempt to submit. */
 import { type ReactNode, useId, useState } from "react";
 import { flushSync } from "react-dom";
 import { type FieldErrors, hasFieldErrors } from "../../core/form-fields.ts";
 
-/** Some forms have fields that come and go, and have no value at first. */
+/** Some forms have dynamic fields, which have no initial value. */
 type Texts = Readonly<Record<string, string>>;
 
 type Bound = {
@@ -16,14 +16,14 @@ export type Form<T> = {
   readonly values: T;
   readonly isRight: boolean;
   readonly bind: (name: keyof T & string) => Bound;
-  /** Whether all fields are right; if not, the troubles are shown and the first wrong field gets the focus. */
+  /** Returns whether all fields are valid. If not, shows the errors and focuses the first invalid field. */
   readonly attempt: () => boolean;
 };
 
-/** Fields keep their blanks while they are typed, and only these keep them in the end. */
+/** Fields whose final value is not trimmed. No field is trimmed during typing. */
 const UNTRIMMED = ["userData"];
 
-/** `propose` gives the value of each field that the user has not touched, and may go by those that were. */
+/** `propose` returns the defaults of untouched fields, which may depend on the values entered so far. */
 export function useForm<T extends Texts>(
   propose: (given: Partial<T>) => T,
   findTroubles: (values: T) => FieldErrors,
@@ -99,7 +99,7 @@ function Field({
   );
 }
 
-/** `suggestions` are offered, and anything else may be typed: the user may lack the right to list what there is. */
+/** Accepts values other than `suggestions`, because the user may not have permission to list the options. */
 export function TextField({
   suggestions = [],
   ...field
@@ -129,7 +129,7 @@ export function LongTextField(field: FieldProps): ReactNode {
   return <Field {...field}>{(control) => <textarea {...control} rows={5} spellCheck={false} />}</Field>;
 }
 
-/** An option is a name, or a value with its words. */
+/** An option is a name, or a value with its label. */
 type Option = string | readonly [value: string, says: string];
 
 export function SelectField({ options, ...field }: FieldProps & { readonly options: readonly Option[] }): ReactNode {

@@ -1,4 +1,4 @@
-/** The figures of a guest that the operator writes every ten seconds. */
+/** A VM's metrics, which the operator writes to its status every ten seconds. */
 import { type ReactNode, useEffect, useState } from "react";
 import { findCheckpointFigures } from "../../core/latency-samples.ts";
 import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
@@ -65,7 +65,7 @@ export function GuestFigures({ vm, nowMs }: { readonly vm: ShownVm; readonly now
   );
 }
 
-/** The status does not say when its figures were written, so the page tells when it saw them change. */
+/** The metrics in the status have no timestamp, so the page shows when it saw them change. */
 export function FiguresAge({ vm, nowMs }: { readonly vm: ShownVm; readonly nowMs: number }): ReactNode {
   const moving = findCheckpointFigures(vm) ?? vm.status?.resync;
   const figures = JSON.stringify(moving ?? null);
@@ -77,15 +77,13 @@ export function FiguresAge({ vm, nowMs }: { readonly vm: ShownVm; readonly nowMs
   const age = writeAge(Math.max(0, nowMs - seen.atMs));
   return moving === undefined ? null : (
     <p className="tw-figures-age">
-      {seen.isFirst
-        ? `These figures were there when the page was opened, ${age} ago.`
-        : `These figures came ${age} ago.`}{" "}
-      New ones come every ten seconds at most.
+      {seen.isFirst ? `Metrics unchanged since the page was opened ${age} ago.` : `Metrics updated ${age} ago.`} They
+      refresh at most every ten seconds.
     </p>
   );
 }
 
-/** What is done now and then: recovery points, and the comparison of both sides. */
+/** Tiles for the periodic tasks: recovery points and verification. */
 function CareFigures({ vm, nowMs }: { readonly vm: ShownVm; readonly nowMs: number }): ReactNode {
   const { verification } = vm.status ?? {};
   const { last, percent } = verification ?? {};
@@ -93,9 +91,9 @@ function CareFigures({ vm, nowMs }: { readonly vm: ShownVm; readonly nowMs: numb
     <>
       {hasPolicy(vm) && (
         <Figure
-          says="Newest recovery point"
+          says="Latest recovery point"
           value={writeRecoveryPoint(vm, nowMs)}
-          note={`by ${vm.spec?.disasterRecovery?.policyRef.name ?? ""}`}
+          note={`policy ${vm.spec?.disasterRecovery?.policyRef.name ?? ""}`}
         />
       )}
       {verification !== undefined && (
@@ -125,13 +123,13 @@ function CheckpointFigures({ vm }: { readonly vm: ShownVm }): ReactNode {
         says="Added latency"
         value={round(addedLatency.p50Ms)}
         unit="ms"
-        note={`1 in 100 above ${round(addedLatency.p99Ms)} ms${limit === undefined ? "" : `, your limit is ${limit}`}`}
+        note={`p99 ${round(addedLatency.p99Ms)} ms${limit === undefined ? "" : `, your limit is ${limit}`}`}
       />
       <Figure
         says="Checkpoints"
         value={round(perSecond)}
-        unit="a second"
-        note={`${round(dirtyPagesP50)} pages change between two`}
+        unit="per second"
+        note={`${round(dirtyPagesP50)} dirty pages per checkpoint`}
       />
     </>
   );

@@ -1,16 +1,16 @@
 /**
- * The frame of a screen or a terminal, with the way in and out for the keyboard. Inside, every key is the guest's, also Tab. So Tab
- * passes the frame by, a button leads in, and one key leads out.
+ * Keyboard capture frame for the VNC and serial consoles. Inside it every key goes to the guest, including Tab. So the
+ * frame is not in the tab order: a button captures the keyboard, and a shortcut releases it.
  */
 import { type KeyboardEvent, type ReactNode, type RefObject, useRef } from "react";
 import { Button } from "./button.tsx";
 
 type GuestFrameProps = {
-  /** Gets the element that the screen or the terminal is put into. */
+  /** Receives the element that hosts the VNC display or the terminal. */
   readonly place: RefObject<HTMLDivElement | null>;
-  /** Why the guest cannot get the keyboard now. */
+  /** The reason why the keyboard cannot be captured now. */
   readonly refused: string | undefined;
-  /** Gives the focus to the screen or the terminal. */
+  /** Focuses the VNC display or the terminal. */
   readonly onEnter: () => void;
   readonly onBlur?: () => void;
 };
@@ -34,7 +34,7 @@ export function GuestFrame({ place, refused, onEnter, onBlur }: GuestFrameProps)
           Use the keyboard
         </Button>
         <p>
-          <kbd>Ctrl+]</kbd> gives the keyboard back to this page.
+          <kbd>Ctrl+]</kbd> releases the keyboard.
         </p>
       </div>
       <div

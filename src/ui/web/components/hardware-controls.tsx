@@ -11,7 +11,7 @@ type HardwareControlsProps = {
   readonly namespace: string;
 };
 
-/** The fields for new things: those that were touched, and an empty one after the last that is filled. */
+/** Lists the fields for new devices: those already touched, plus an empty one after the last filled one. */
 function listNewFields(values: HardwareFields, sort: string): readonly string[] {
   const touched = Object.keys(values).filter((field) => field.startsWith(`${sort} `));
   const count = touched.length + (values[`${sort} ${touched.length - 1}`] === "" ? 0 : 1);
@@ -23,7 +23,7 @@ export function HardwareControls({ form, machine, namespace }: HardwareControlsP
   return (
     <>
       <div className="tw-form__pair">
-        <TextField says="Processors" {...form.bind("processors")} />
+        <TextField says="CPUs" {...form.bind("processors")} />
         <TextField says="Memory" hint="Such as 512Mi or 8Gi." {...form.bind("memory")} />
       </div>
       <h2>Networks</h2>
@@ -31,8 +31,8 @@ export function HardwareControls({ form, machine, namespace }: HardwareControlsP
         {readHardware(machine.spec).cards.map(({ name }) => (
           <TextField
             key={name}
-            says={`Network of card ${name}`}
-            hint="Empty takes the card out."
+            says={`Network of NIC ${name}`}
+            hint="Leave empty to remove the NIC."
             suggestions={networks}
             {...form.bind(`card ${name}`)}
           />
@@ -40,8 +40,8 @@ export function HardwareControls({ form, machine, namespace }: HardwareControlsP
         {listNewFields(form.values, "newCard").map((field, index) => (
           <TextField
             key={field}
-            says={`Network of new card ${index + 1}`}
-            hint="Empty adds none."
+            says={`Network of new NIC ${index + 1}`}
+            hint="Optional."
             suggestions={networks}
             {...form.bind(field)}
           />
@@ -60,7 +60,7 @@ export function DiskControls({ form, machine, namespace }: HardwareControlsProps
       {readHardware(machine.spec).disks.map(({ name, isCdrom }) => (
         <div key={name} className="tw-form__pair tw-form__pair--disk">
           {`size ${name}` in before && <TextField says={`Size of disk ${name}`} {...form.bind(`size ${name}`)} />}
-          <TickField says={`Take out ${isCdrom ? "CD" : "disk"} ${name}`} {...form.bind(`detach ${name}`)} />
+          <TickField says={`Detach ${isCdrom ? "CD" : "disk"} ${name}`} {...form.bind(`detach ${name}`)} />
         </div>
       ))}
       {isAbsent ? (
@@ -71,7 +71,7 @@ export function DiskControls({ form, machine, namespace }: HardwareControlsProps
             <TextField
               key={field}
               says={`Size of new disk ${index + 1}`}
-              hint="Such as 20Gi; empty adds none."
+              hint="Optional, such as 20Gi."
               {...form.bind(field)}
             />
           ))}

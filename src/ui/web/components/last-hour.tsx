@@ -1,4 +1,4 @@
-/** Who ran the guest in the last hour, who held its copy, and what failed: a lane for each node, below the curve of its latency. */
+/** Timeline of the last hour: one lane per node with its role and faults, below the VM's latency chart. */
 import { type KeyboardEvent, type PointerEvent, type ReactNode, type RefCallback, useCallback, useState } from "react";
 import { type Lane, type LanePart, layLanes, listTurns, measureProtected, type Span } from "../../core/lanes.ts";
 import { findLatencyAt, type LatencySample } from "../../core/latency-samples.ts";
@@ -17,7 +17,7 @@ const RIGHT = 12;
 const SAYS: Readonly<Record<LanePart, string>> = {
   runs: "primary",
   holds: "standby",
-  copies: "standby, not whole yet",
+  copies: "standby, syncing",
   lost: "down",
 };
 
@@ -74,7 +74,9 @@ function sayShare(percent: number | undefined): string {
   if (percent === undefined) {
     return "";
   }
-  return percent > 99.95 ? "Protected all the time that is known." : `Protected for ${Math.floor(percent)} % of it.`;
+  return percent > 99.95
+    ? "Protected for all of the recorded time."
+    : `Protected for ${Math.floor(percent)} % of the time.`;
 }
 
 function readMoment(lanes: readonly Lane[], samples: readonly LatencySample[], atMs: number): string {
@@ -83,8 +85,8 @@ function readMoment(lanes: readonly Lane[], samples: readonly LatencySample[], a
     return found === undefined ? [] : [`${node} ${SAYS[found.part]}`];
   });
   const sample = findLatencyAt(samples, atMs);
-  const latency = sample && `; added latency ${round(sample.p50Ms)} ms, 1 in 100 above ${round(sample.p99Ms)} ms`;
-  return `${writeClock(atMs)}: ${who.length === 0 ? "not known" : who.join(", ")}${latency ?? ""}`;
+  const latency = sample && `; added latency ${round(sample.p50Ms)} ms, p99 ${round(sample.p99Ms)} ms`;
+  return `${writeClock(atMs)}: ${who.length === 0 ? "unknown" : who.join(", ")}${latency ?? ""}`;
 }
 
 export const writeClock = (ms: number): string =>
@@ -228,7 +230,7 @@ function Legend({ hasCurve }: { readonly hasCurve: boolean }): ReactNode {
   );
 }
 
-/** The element's own width, so that text in a drawing keeps its size. The element comes late for a machine without a history. */
+/** Tracks the element's width, so that chart text is not scaled. The element mounts late for a VM without history. */
 function useWidth(): readonly [RefCallback<HTMLDivElement>, number] {
   const [width, setWidth] = useState(0);
   const ref = useCallback((element: HTMLDivElement) => {

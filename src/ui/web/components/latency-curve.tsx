@@ -1,4 +1,4 @@
-/** The upper half of "The last hour": the added latency against the user's limit, as far as this page has seen it. */
+/** Latency chart in "The last hour": the added latency against the user's limit, since the page was opened. */
 import { type ReactNode, useEffect, useState } from "react";
 import { type Span } from "../../core/lanes.ts";
 import {
@@ -15,7 +15,7 @@ export const CURVE_HEIGHT = 124;
 const TOP = 12;
 const GROUND = CURVE_HEIGHT - 12;
 
-/** A sample whenever the status has new figures. The number of the checkpoint tells that equal ones are new. */
+/** Records a sample whenever the status has new metrics. The epoch distinguishes new samples with equal values. */
 export function useLatencySamples(vm: ShownVm, isLive: boolean): readonly LatencySample[] {
   const [samples, setSamples] = useState<readonly LatencySample[]>([]);
   const { epoch, addedLatency } = findCheckpointFigures(vm) ?? {};
@@ -83,7 +83,7 @@ export function LatencyLegend(): ReactNode {
         <path className="tw-curve__band" d="M1 2h24v8H1z" />
         <path className="tw-curve__line" d="M1 10h24" />
       </svg>
-      added latency since this page was opened, up to the slowest 1 in 100
+      added latency since this page was opened, median to p99
     </li>
   );
 }

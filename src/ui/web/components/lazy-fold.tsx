@@ -2,7 +2,7 @@ import { type ReactNode, useState } from "react";
 
 type LazyFoldProps = { readonly says: string; readonly isSection?: boolean; readonly children: ReactNode };
 
-/** A fold whose content is made, and watches what it needs, only while it is open. */
+/** A collapsible section whose content, including its watches, is mounted only while it is open. */
 export function LazyFold({ says, isSection = false, children }: LazyFoldProps): ReactNode {
   const [isOpen, setOpen] = useState(false);
   return (

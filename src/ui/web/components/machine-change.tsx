@@ -1,4 +1,4 @@
-/** The change of a VirtualMachine that is protected: the form, and then the four steps. */
+/** Hardware change of a protected VirtualMachine: the form, followed by four steps. */
 import { type ReactNode } from "react";
 import { type ChangeTask } from "../../api/change-task.ts";
 import { GROUP } from "../../../api/custom-resource.ts";
@@ -34,10 +34,10 @@ import { NoticeBox } from "./notice-box.tsx";
 import { StepList } from "./step-list.tsx";
 
 const STEPS = [
-  ["End protection", "The guest runs on, and goes back to its own node if it has left it."],
-  ["Change", "The VirtualMachine gets its new hardware, for the next start of the guest."],
-  ["Restart", "The only gap for its clients. You choose when."],
-  ["Protect again", "As it was protected before. The second node receives a whole copy."],
+  ["End protection", "The VM keeps running, and moves back to its original node if necessary."],
+  ["Change", "The VirtualMachine gets its new hardware, effective at the next start."],
+  ["Restart", "The only downtime for its clients. You choose when."],
+  ["Protect again", "With the previous settings. The standby receives a full copy."],
 ] as const;
 
 const DUE: Readonly<Record<ChangeStage, number>> = {
@@ -55,7 +55,7 @@ function useChangedMachine(machine: ClusterObject): { readonly changed: ChangedM
   return { changed: { name: machine.metadata.name, spec: readOriginalSpec(machine), claims }, isLoading };
 }
 
-/** The rights for all steps are asked for at the beginning: who lacks the last one would leave the guest unprotected. */
+/** Checks the permissions for all steps up front: a user without the last one would leave the VM unprotected. */
 function useMissingRights({ metadata: { namespace } }: ClusterObject): string | undefined {
   return [
     useMissingRight({ group: "kubevirt.io", resource: "virtualmachines", verb: "patch", namespace }),
@@ -66,7 +66,7 @@ function useMissingRights({ metadata: { namespace } }: ClusterObject): string | 
 
 const askToEnd = (name: string, { says }: HardwareChange) => ({
   asks: `End the protection of ${name}, to change it?`,
-  explains: [...says, "It is unprotected from now on, until you have restarted it and its copy is whole."],
+  explains: [...says, "It is unprotected from now on, until you have restarted it and its standby is in sync."],
 });
 
 export function MachineChangeForm({
@@ -93,7 +93,7 @@ export function MachineChangeForm({
       {tool !== undefined && (
         <NoticeBox
           tone="warning"
-          title={`${tool} owns this machine or its protection, and would take these steps back. Suspend it first, and put the change into Git as well.`}
+          title={`${tool} manages this VM or its protection, and would revert these steps. Suspend it first, and put the change into Git as well.`}
         />
       )}
       <HardwareControls {...controls} />
@@ -104,7 +104,7 @@ export function MachineChangeForm({
           label="End protection"
           look="primary"
           question={askToEnd(vm.metadata.name, change)}
-          refused={missingRight ?? (form.isRight && change.says.length === 0 ? "Nothing is changed yet." : undefined)}
+          refused={missingRight ?? (form.isRight && change.says.length === 0 ? "No changes yet." : undefined)}
           attempt={form.attempt}
           onConfirm={() => endForChange({ cluster, machine }, beginChangeTask(vm, form.values), change)}
         />
@@ -116,7 +116,7 @@ export function MachineChangeForm({
 type MachineChangeProps = {
   readonly machine: ClusterObject;
   readonly task: ChangeTask;
-  /** The ProtectedVM that ends, or the new one. */
+  /** The ProtectedVM that is being removed, or the new one. */
   readonly vm: ShownVm | undefined;
   readonly onProtected: () => void;
 };
@@ -136,7 +136,7 @@ export function MachineChange(props: MachineChangeProps): ReactNode {
       </StepList>
       <ForgetButton {...props} stage={stage} />
       <FoldedManifest
-        says="YAML of the protection that it gets again"
+        says="YAML of the protection to restore"
         objects={[asProtectedVm(encodeProtectionAgain(task, machine))]}
       />
     </div>
@@ -147,7 +147,7 @@ type StepProps = MachineChangeProps & { readonly stage: ChangeStage };
 
 function sayWaiting({ vm, stage }: StepProps): string {
   if (vm === undefined) {
-    return "The VirtualMachine is being given back.";
+    return "The VirtualMachine is being released.";
   }
   const { sentence, remedy } = summarizeProtection(vm);
   return stage === "ending"
@@ -161,7 +161,7 @@ function DueStep(props: StepProps): ReactNode {
   const where = { cluster, machine };
   const { name } = machine.metadata;
   const { changed, isLoading } = useChangedMachine(machine);
-  const refused = useMissingRights(machine) ?? (isLoading ? "The volumes are being read." : undefined);
+  const refused = useMissingRights(machine) ?? (isLoading ? "Loading volumes." : undefined);
   const change = planHardwareChange(changed, task.fields);
   switch (stage) {
     case "begun":
@@ -189,7 +189,7 @@ function DueStep(props: StepProps): ReactNode {
             refused={refused}
             question={{
               asks: `Leave the hardware of ${name} as it is?`,
-              explains: ["To be protected again, it needs the restart all the same."],
+              explains: ["It still needs a restart to be protected again."],
             }}
             onConfirm={() => keepChangeTask(where, { ...task, isChanged: true })}
           />
@@ -220,24 +220,24 @@ function DueStep(props: StepProps): ReactNode {
   }
 }
 
-/** A button to forget a change that nobody wants any more, or whose machine was protected again in another way. */
+/** A button that discards a change that was abandoned, or whose VM was protected again in another way. */
 function ForgetButton({ machine, stage }: StepProps): ReactNode {
   const { cluster } = useConsole();
   const refused = useMissingRights(machine);
   const isUnprotected = stage === "ending" || stage === "unprotected" || stage === "changed";
   const explains = [
     isUnprotected
-      ? "The machine stays unprotected, and no page reminds you of it."
-      : "The machine and its protection stay as they are.",
+      ? "The VM stays unprotected, and no page reminds you of it."
+      : "The VM and its protection stay as they are.",
   ];
   return (
     findChangeTask(machine) !== undefined && (
       <ConfirmButton
-        label="Forget this change"
+        label="Discard this change"
         look="link"
         isDangerous={isUnprotected}
         refused={refused}
-        question={{ asks: `Forget the change of ${machine.metadata.name}?`, explains }}
+        question={{ asks: `Discard the change to ${machine.metadata.name}?`, explains }}
         onConfirm={() => keepChangeTask({ cluster, machine }, undefined)}
       />
     )

@@ -1,4 +1,4 @@
-/** What `kubectl twinrun describe` says of a machine, with its words. */
+/** VM details, with the same text as `kubectl twinrun describe`. */
 import { type ReactNode } from "react";
 import {
   type DescribedField,
@@ -23,7 +23,7 @@ export function MachineDetails({ vm, nowMs }: { readonly vm: ShownVm; readonly n
       <FactList facts={listHeadFields(vm, nowMs)} />
       <Fields says="Placement" fields={listPlacementFields(vm)} />
       <Fields says="Live protection" fields={listLiveFields(vm, nowMs)} />
-      <Fields says="Figures" fields={listFigureFields(vm)} />
+      <Fields says="Metrics" fields={listFigureFields(vm)} />
       <Fields says="Verification" fields={listVerificationFields(verification, nowMs)} />
       <Fields says="Last failover" fields={listFailoverFields(vm, nowMs)} />
       {guest !== undefined && <Reports guest={guest} nowMs={nowMs} />}

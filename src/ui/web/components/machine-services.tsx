@@ -1,4 +1,4 @@
-/** What `kubectl twinrun slow NAME` and `advise NAME` say of a machine, with their words. */
+/** A VM's services and advice, with the same text as `kubectl twinrun slow NAME` and `advise NAME`. */
 import { type ReactNode } from "react";
 import { type Slowdown } from "../../../api/monitoring-status.ts";
 import { adviseVm, listAdviceFields } from "../../core/advice-text.ts";
@@ -64,7 +64,9 @@ export function MachineServices(props: ServicesProps): ReactNode {
   );
 }
 
-/** For the top of the page, from where the section cannot be seen. It says nothing while no service is in trouble. */
+/**
+ * A link to the section for the top of the page, where the section is out of view. Hidden unless a service has a problem.
+ */
 export function ServiceLine({ vm, nowMs }: Omit<ServicesProps, "onSent">): ReactNode {
   const { tone, word } = summarizeService(vm, nowMs);
   return (
@@ -105,7 +107,7 @@ function PastSlowdown({
   );
 }
 
-/** The list has all that the bar has, in the same order. */
+/** The slowdown's breakdown by layer, as a bar and as an equivalent list. */
 function Shares({ slowdown }: { readonly slowdown: Slowdown }): ReactNode {
   const shares = listShownShares(slowdown);
   return (
@@ -137,7 +139,7 @@ function Shares({ slowdown }: { readonly slowdown: Slowdown }): ReactNode {
   );
 }
 
-/** Values that are sentences need more room than a FactList gives them. */
+/** Values that are sentences need more space than a FactList gives them. */
 function Fields({ fields }: { readonly fields: readonly DescribedField[] }): ReactNode {
   const given = fields.filter(([, value]) => value !== undefined);
   return (
@@ -166,7 +168,7 @@ function Remedy({ remedy, vm, onSent }: Asking & Pick<Slowdown, "remedy">): Reac
   );
 }
 
-/** A switchover of this machine is a button, and that of a machine that it depends on is a link to that machine. */
+/** Renders a switchover of this VM as a button, and a switchover of a dependency as a link to that VM. */
 function Command({ says, command, vm, onSent }: Asking & NonNullable<Slowdown["remedy"]>): ReactNode {
   const { cluster } = useConsole();
   if (command === undefined) {
@@ -174,9 +176,9 @@ function Command({ says, command, vm, onSent }: Asking & NonNullable<Slowdown["r
   }
   const { name, namespace = "" } = vm.metadata;
   const switched = findSwitchedGuest(command);
-  // The remedy outlasts its switchover by some seconds, in which the button would lead back.
+  // The remedy remains for a few seconds after its switchover, during which the button would switch back.
   const leadsThere = says.includes(`to ${vm.status?.standby?.node ?? ""}`);
-  // The line about its progress is at the top of the page.
+  // The progress message is at the top of the page.
   const showProgress = (sent: SentOperation): void => {
     onSent(sent);
     document.querySelector("main")?.scrollTo(0, 0);

@@ -1,4 +1,4 @@
-/** YAML to read, and to copy for kubectl apply or for Git. */
+/** A YAML viewer with a copy button, for kubectl apply or Git. */
 import { type ReactNode, useState } from "react";
 import { stringify } from "yaml";
 import { Button } from "./button.tsx";

@@ -1,4 +1,6 @@
-/** Machines whose protection was ended to change them have no ProtectedVM, and would be missing from the list without a word. */
+/**
+ * Alerts for unfinished hardware changes. These VMs have no ProtectedVM, and would otherwise silently vanish from the list.
+ */
 import { type ReactNode } from "react";
 import { findChangeTask } from "../../core/change-steps.ts";
 import { type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
@@ -17,9 +19,7 @@ export function OpenChanges(): ReactNode {
           tone="warning"
           title={`${namespace}/${name} is being changed, and has no protection until that is finished.`}
         >
-          <PageLink to={{ tag: "change", namespace, name: task.protection.name }}>
-            Go on with the change of {name}
-          </PageLink>
+          <PageLink to={{ tag: "change", namespace, name: task.protection.name }}>Continue changing {name}</PageLink>
         </NoticeBox>
       )
     );

@@ -1,4 +1,4 @@
-/** A button that asks first, and a line that says how far it is afterwards. */
+/** A button that confirms and sends an operation, and the progress message that follows. */
 import { type ReactNode, useEffect, useState } from "react";
 import { toSentence } from "../../core/protection-summary.ts";
 import { countEvents, listNewEvents, type WaitStep } from "../../core/requests.ts";
@@ -10,7 +10,7 @@ import { ConfirmButton } from "./confirm-button.tsx";
 import { NoticeBox } from "./notice-box.tsx";
 
 export type SentOperation = {
-  /** Tells this operation from the previous one, so that its progress does not keep the end of the previous one. */
+  /** Distinguishes this operation from the previous one, so that the previous result is not displayed. */
   readonly id: number;
   readonly operation: Operation;
   readonly namespace: string;
@@ -38,7 +38,7 @@ export function OperationButton({ operation, vm, look, onSent }: OperationButton
   const { label, question, verb, isDangerous } = operation;
   return (
     <ConfirmButton
-      // A question about one machine is not answered for another one of the same name.
+      // A confirmation for one VM must not apply to a recreated VM of the same name.
       key={vm.metadata.uid}
       label={label}
       question={question}

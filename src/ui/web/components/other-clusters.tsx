@@ -1,4 +1,4 @@
-/** One row for each other cluster of the console, so that a guest that needs somebody is seen from any of them. */
+/** One summary row for each other cluster, so that a VM that needs attention is visible from any cluster. */
 import { memo, type ReactNode, useEffect, useRef, useState } from "react";
 import { listOtherClusters, type OtherCluster, summarizeCluster } from "../../core/other-clusters.ts";
 import { type Tone } from "../../core/protection-summary.ts";
@@ -11,12 +11,12 @@ import { sayWhere } from "./page-head.tsx";
 import { StateMark } from "./state-mark.tsx";
 import "./other-clusters.css";
 
-/** A kubeconfig may have dozens of contexts, which would push the machines off the page. */
+/** A kubeconfig may have dozens of contexts, which would push the VMs off the page. */
 const UNFOLDED_MAX = 3;
-const NEEDS_SIGN_IN = "Needs a sign-in.";
+const NEEDS_SIGN_IN = "Sign-in required.";
 const WITHOUT_FEED = { watched: "Loading", unasked: "Not watched.", signedOut: NEEDS_SIGN_IN } as const;
 
-/** The cluster that is shown gets the socket first, but not for long: its API server may never answer. */
+/** The current cluster gets priority on the socket, but only briefly: its API server may never respond. */
 const HEAD_START_MS = 2_000;
 
 function useHeadStart(): boolean {
@@ -30,7 +30,7 @@ function useHeadStart(): boolean {
   return isRunning;
 }
 
-/** `isBehind`: the machines of the cluster that is shown are still on their way. */
+/** `isBehind` is true while the current cluster's VMs are loading. */
 export const OtherClusters = memo(function OtherClusters({ isBehind }: { readonly isBehind: boolean }): ReactNode {
   const isWaiting = useHeadStart() && isBehind;
   const section = useRef<HTMLElement>(null);
@@ -93,15 +93,15 @@ function Watched({ cluster, namespace }: OpenedCluster): ReactNode {
 
 function sayUnseen({ phase, code }: Feed<unknown>): string {
   if (phase !== "refused") {
-    return phase === "loading" ? "Loading" : "Does not answer.";
+    return phase === "loading" ? "Loading" : "Not responding.";
   }
   if (code === "Unauthorized" || code === "AccessUnusable") {
     return NEEDS_SIGN_IN;
   }
-  return code === "NotFound" ? "Twinrun is not installed there." : "You cannot see its machines.";
+  return code === "NotFound" ? "Twinrun is not installed there." : "You cannot see its VMs.";
 }
 
-/** Without a tone nothing is known of the cluster now, and the row is grey. */
+/** Without a tone the cluster's state is unknown, and the row is grey. */
 function Row({
   cluster,
   tone,

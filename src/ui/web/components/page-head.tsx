@@ -1,4 +1,4 @@
-/** The top of a page: where it is, its title, one sentence, and what can be done there. */
+/** Page header: breadcrumbs, title, a one-sentence summary, and actions. */
 import { type ReactNode } from "react";
 import { type Feed, isOutdated } from "../live-store.ts";
 import { PageLink, useTitle } from "../live.tsx";
@@ -7,7 +7,7 @@ import { type MachineAddress } from "../route.ts";
 type PageHeadProps = {
   readonly title: string;
   readonly sentence: string;
-  /** The machine that the page is about. */
+  /** The VM that the page is about. */
   readonly of?: MachineAddress | undefined;
   readonly children?: ReactNode;
 };
@@ -17,7 +17,7 @@ export function PageHead({ title, sentence, of, children }: PageHeadProps): Reac
   return (
     <>
       {of !== undefined && (
-        <nav aria-label="Where this is" className="tw-crumbs">
+        <nav aria-label="Breadcrumb" className="tw-crumbs">
           <PageLink to={{ tag: "machines" }}>Virtual machines</PageLink> <span aria-hidden="true">›</span>{" "}
           <PageLink to={{ tag: "machine", ...of }}>{of.name}</PageLink>
         </nav>
@@ -33,23 +33,25 @@ export function PageHead({ title, sentence, of, children }: PageHeadProps): Reac
   );
 }
 
-/** The sentence of a page whose machine is not there. */
+/** The summary of a page whose VM was not found. */
 export const sayMissing = (phase: string): string =>
   phase === "loading"
     ? "Loading"
     : phase === "live"
-      ? "There is no protected machine of this name."
-      : "Nothing is known of it.";
+      ? "There is no protected VM with this name."
+      : "No information is available.";
 
-export const NOBODY_CAN_SAY = "How it is now, nobody can say from here.";
+export const NOBODY_CAN_SAY = "Current state unknown.";
 
-/** `sentence` is drawn from the feed's objects, so it holds only while they are as of now: an empty list is no all-clear. */
+/**
+ * The summary is derived from the feed's objects, so it is valid only while the feed is live: an empty list proves nothing.
+ */
 export const sayIfLive = ({ phase }: Feed<unknown>, sentence: string): string =>
   phase === "live" ? sentence : phase === "loading" ? "Loading" : NOBODY_CAN_SAY;
 
-/** For a sentence that would otherwise be about the whole cluster. */
+/** Qualifies a sentence that would otherwise apply to the entire cluster. */
 export const sayWhere = (namespace: string | undefined): string =>
   namespace === undefined ? "" : ` in namespace ${namespace}`;
 
-/** The class of what shows these feeds: without colour if one of them is not as of now. */
+/** The CSS class that greys out content if one of these feeds is stale. */
 export const classOfFeeds = (...feeds: readonly Feed<unknown>[]): string => (feeds.some(isOutdated) ? "tw-old" : "");

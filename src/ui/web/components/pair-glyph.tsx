@@ -1,8 +1,8 @@
-/** Both sides of a guest in 42 by 16 pixels: solid runs it, striped holds a whole copy, dashed has nothing yet. */
+/** A 42 by 16 pixel icon of a VM's replicas: solid is the primary, striped a standby in sync, dashed an empty replica. */
 import { type ReactNode } from "react";
 import { type Tone } from "../../core/protection-summary.ts";
 
-/** What is drawn between and inside the two boxes. */
+/** The strokes between and inside the two boxes. */
 const STROKES: Readonly<Record<Tone, string>> = {
   good: "M15 8h12M28 9l7-7M28 14 40 2M33 14l7-7",
   mending: "M17 8h2m2 0h2m2 0h2M28 14l5-5M33 14l2-2",

@@ -1,4 +1,4 @@
-/** Where the guest runs, where its copy is, and what goes between them. */
+/** Diagram of a VM's primary, standby and replication links. */
 import { type ReactNode } from "react";
 import { type LiveProtectionStatus } from "../../../api/live-protection.ts";
 import {
@@ -21,10 +21,7 @@ export function PairMap({ vm, summary: { tone } }: ShownMachine): ReactNode {
   }
   const isWhole = hasWholeCopy(vm, tone);
   return (
-    <section
-      className={`tw-pair${isWhole ? "" : " tw-pair--copying"}`}
-      aria-label={`The two sides of ${vm.metadata.name}`}
-    >
+    <section className={`tw-pair${isWhole ? "" : " tw-pair--copying"}`} aria-label={`Replicas of ${vm.metadata.name}`}>
       <PrimarySide vm={vm} isWhole={isWhole} />
       <Between vm={vm} isWhole={isWhole} />
       <StandbySide vm={vm} isWhole={isWhole} />
@@ -43,11 +40,11 @@ function InactiveMap({ vm, tone }: { readonly vm: ShownVm; readonly tone: Tone }
   return (
     <section
       className={tone === "down" ? "tw-pair" : "tw-pair tw-pair--inactive"}
-      aria-label={`The two sides of ${vm.metadata.name}`}
+      aria-label={`Replicas of ${vm.metadata.name}`}
     >
       <EmptySide role="Primary" node={primary?.node} fact={fact} />
       <div className="tw-between">
-        <p className="tw-between__none">{isUnknown ? "Replication unknown" : "Nothing is copied"}</p>
+        <p className="tw-between__none">{isUnknown ? "Replication unknown" : "Not replicating"}</p>
       </div>
       <EmptySide role="Standby" node={standby?.node} fact={fact} />
     </section>
@@ -57,10 +54,10 @@ function InactiveMap({ vm, tone }: { readonly vm: ShownVm; readonly tone: Tone }
 const COPIED: Partial<Record<LiveProtectionStatus["phase"], string>> = {
   Disks: "copying disks",
   Memory: "copying memory",
-  Switch: "changing the node",
+  Switch: "switching nodes",
 };
 
-/** A guest on its way into its first protection has neither a primary nor a standby yet. */
+/** A VM that is migrating into protection has neither a primary nor a standby yet. */
 function MigrationMap({
   name,
   migration,
@@ -71,15 +68,15 @@ function MigrationMap({
   const { phase, sourceNode = "—", targetNode = "—", percent } = migration;
   const copied = COPIED[phase];
   return (
-    <section className="tw-pair tw-pair--copying" aria-label={`The two sides of ${name}`}>
+    <section className="tw-pair tw-pair--copying" aria-label={`Replicas of ${name}`}>
       <div className="tw-side tw-side--runs">
-        <p>Has {name} now</p>
+        <p>Source, runs {name}</p>
         <p className="tw-side__node">{sourceNode}</p>
-        <p className="tw-side__fact">{phase === "Switch" ? "the guest stands still" : "the guest runs, unprotected"}</p>
+        <p className="tw-side__fact">{phase === "Switch" ? "the VM is paused" : "the VM is running, unprotected"}</p>
       </div>
       <div className="tw-between">
         {copied === undefined ? (
-          <p className="tw-between__none">Nothing is copied yet</p>
+          <p className="tw-between__none">Not copying yet</p>
         ) : (
           <>
             <p>{copied}</p>
@@ -89,7 +86,7 @@ function MigrationMap({
           </>
         )}
       </div>
-      <CopyingSide role="Will run it" node={targetNode} percent={percent} />
+      <CopyingSide role="Target" node={targetNode} percent={percent} />
     </section>
   );
 }
@@ -104,35 +101,34 @@ function PrimarySide({ vm, isWhole }: SideProps): ReactNode {
   if (primary === undefined) {
     return <NoPrimary vm={vm} />;
   }
-  const pause =
-    checkpoint === undefined ? "" : `stands still for ${round(checkpoint.pause.p50Ms)} ms at each checkpoint`;
-  const fact = isWhole ? pause : "alone, so nothing it sends is held back";
+  const pause = checkpoint === undefined ? "" : `pauses for ${round(checkpoint.pause.p50Ms)} ms at each checkpoint`;
+  const fact = isWhole ? pause : "running alone, so its output is not buffered";
   return (
     <div className="tw-side tw-side--runs">
       <p>Primary, runs {vm.metadata.name}</p>
       <p className="tw-side__node">{primary.node}</p>
-      <p className="tw-side__fact">{guestState === undefined ? fact : `the guest is ${guestState.toLowerCase()}`}</p>
+      <p className="tw-side__fact">{guestState === undefined ? fact : `the VM is ${guestState.toLowerCase()}`}</p>
     </div>
   );
 }
 
 function NoPrimary({ vm }: { readonly vm: ShownVm }): ReactNode {
   const isRefused = vm.status?.liveProtection?.phase === "Refused";
-  const fact = isRefused ? "the guest has not come under protection" : "no node says that it runs the guest";
+  const fact = isRefused ? "the VM could not be protected" : "no node reports running the VM";
   return <EmptySide role="Primary" fact={fact} />;
 }
 
 function StandbySide({ vm, isWhole }: SideProps): ReactNode {
   const standby = vm.status?.standby;
   if (standby === undefined) {
-    return <EmptySide role="No standby" fact="nothing to go on from" />;
+    return <EmptySide role="No standby" fact="failover is not possible" />;
   }
   const { lagMs } = findBetweenSides(vm);
   const percent = findSyncPercent(vm);
   if (isWhole) {
     return (
       <div className="tw-side tw-side--holds">
-        <p>Standby, holds a copy</p>
+        <p>Standby, in sync</p>
         <p className="tw-side__node">{standby.node}</p>
         <p className="tw-side__fact">
           {lagMs === undefined ? "every acknowledged checkpoint" : `${round(lagMs)} ms behind`}
@@ -140,7 +136,7 @@ function StandbySide({ vm, isWhole }: SideProps): ReactNode {
       </div>
     );
   }
-  return <CopyingSide role="Standby, receives a copy" node={standby.node} percent={percent} />;
+  return <CopyingSide role="Standby, syncing" node={standby.node} percent={percent} />;
 }
 
 type CopyingProps = { readonly role: string; readonly node: string; readonly percent: number | undefined };
@@ -151,9 +147,9 @@ function CopyingSide({ role, node, percent }: CopyingProps): ReactNode {
       <p>{role}</p>
       <p className="tw-side__node">{node}</p>
       <p className="tw-side__fact">
-        {percent === undefined ? "the copy has not begun" : `has ${Math.floor(percent)} % of it`}
+        {percent === undefined ? "the copy has not started" : `${Math.floor(percent)} % copied`}
       </p>
-      {percent !== undefined && <progress value={percent} max="100" aria-label="The copy" />}
+      {percent !== undefined && <progress value={percent} max="100" aria-label="Copy progress" />}
     </div>
   );
 }
@@ -175,7 +171,7 @@ function Between({ vm, isWhole }: SideProps): ReactNode {
   if (primary === undefined || standby === undefined) {
     return (
       <div className="tw-between">
-        <p className="tw-between__none">Nothing is copied</p>
+        <p className="tw-between__none">Not replicating</p>
       </div>
     );
   }

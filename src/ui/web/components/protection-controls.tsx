@@ -1,4 +1,4 @@
-/** How a guest is to be protected: the fields that the forms to protect, to create and to recover have in common. */
+/** Protection settings: the fields that the protect, create and recover forms share. */
 import { type ReactNode } from "react";
 import { LEVEL_WORDS } from "../../core/guest-changes.ts";
 import { summarizeNode } from "../../core/node-summary.ts";
@@ -14,7 +14,7 @@ type ProtectionChoices = {
   readonly nodes: readonly string[];
   readonly sites: readonly string[];
   readonly policies: readonly string[];
-  /** The value of each field that the user has not touched. */
+  /** Returns the defaults of untouched fields. */
   readonly propose: (given: Partial<ProtectionFields>) => ProtectionFields;
 };
 
@@ -36,7 +36,7 @@ const LEVELS = Object.entries(LEVEL_WORDS).map(
 );
 
 const PLACES = [
-  ["nodes", "Two nodes that I name"],
+  ["nodes", "Two specific nodes"],
   ["labels", "Any two nodes with these labels; a lost one is replaced"],
   ["sites", "One node in each of two sites"],
   ["any", "Any two nodes"],
@@ -54,18 +54,18 @@ export function ProtectionControls({ form }: ProtectionControlsProps): ReactNode
         <summary>Limits and recovery points</summary>
         <div className="tw-form__pair">
           <TextField
-            says="Most added latency"
+            says="Maximum added latency"
             hint="In milliseconds; 50 if empty."
             {...form.bind("maxAddedLatencyMs")}
           />
           <TextField
-            says="Silence that counts as a loss"
-            hint="In milliseconds; if empty 500, or 2000 for a guest that starts again."
+            says="Failure detection timeout"
+            hint="In milliseconds; if empty 500, or 2000 in HighAvailability mode."
             {...form.bind("detectionTimeoutMs")}
           />
         </div>
         <NameControl
-          says="Recovery points go by"
+          says="Disaster recovery policy"
           hint="A DRPolicy; none if empty."
           names={policies}
           mayBeNone
@@ -81,11 +81,11 @@ export function PlaceControls({ form }: ProtectionControlsProps): ReactNode {
   const { place } = form.values;
   return (
     <>
-      <SelectField says="Place" options={PLACES} {...form.bind("place")} />
+      <SelectField says="Placement" options={PLACES} {...form.bind("place")} />
       {place === "nodes" && (
         <div className="tw-form__pair">
-          <NameControl says="Runs on" names={nodes} {...form.bind("first")} />
-          <NameControl says="Has its copy on" names={nodes} {...form.bind("second")} />
+          <NameControl says="Primary node" names={nodes} {...form.bind("first")} />
+          <NameControl says="Standby node" names={nodes} {...form.bind("second")} />
         </div>
       )}
       {place === "labels" && <TextField says="Labels" hint="Such as rack=1,disk=fast." {...form.bind("labels")} />}

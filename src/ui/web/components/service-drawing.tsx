@@ -1,4 +1,6 @@
-/** One part of the service map: boxes that are links, over lines that say how soon each dependency answers. */
+/**
+ * One connected component of the service map: a linked box per service, and edges labelled with each dependency's latency.
+ */
 import { type ReactNode, useId } from "react";
 import { layOutMap, MAP_BOX, type MapLine, type MapPoint } from "../../core/map-layout.ts";
 import { type MapNode, nameMapNode, type ServiceMap } from "../../core/service-map.ts";
@@ -64,7 +66,7 @@ export function ServiceDrawing({ part }: { readonly part: ServiceMap }): ReactNo
   );
 }
 
-/** Each piece leaves and arrives upright, so that the arrow points straight at its box. */
+/** Each segment starts and ends vertically, so that the arrow points straight at its box. */
 function writeCurve(points: readonly MapPoint[]): string {
   const pieces = points.map(({ x, y }, index) => {
     const before = points[index - 1];
@@ -74,7 +76,7 @@ function writeCurve(points: readonly MapPoint[]): string {
   return pieces.join("");
 }
 
-/** A screen reader gets the latency from the list of dependencies, where it stands with both names. */
+/** A screen reader gets the latency from the list of dependencies, where it appears with both names. */
 function Latency({ line: { label, latencyMs, to } }: { readonly line: MapLine }): ReactNode {
   return latencyMs === undefined ? null : (
     <span
@@ -87,7 +89,7 @@ function Latency({ line: { label, latencyMs, to } }: { readonly line: MapLine })
   );
 }
 
-/** A link where there is a page for it. */
+/** The node's name, as a link if it has a page. */
 function MapName({ node }: { readonly node: MapNode }): ReactNode {
   const { kind, namespace, name, summary } = node;
   return kind === "Service" || summary.state === "Missing" ? (

@@ -68,7 +68,7 @@ export function SiteCredentials(): ReactNode {
     }
   };
   const question = {
-    asks: "Save the Secret with which another site sends its points to the vault here?",
+    asks: "Save the Secret that lets another site send recovery points to this vault?",
     explains: listCredentialsAdvice(SITE_NAME.test(site) ? site : "SITE"),
   };
   return (

@@ -1,12 +1,12 @@
-/** The steps of a task: those that are done, the one that is due with what to do, and those to come. */
+/** The steps of a task: completed ones, the current one with its actions, and upcoming ones. */
 import { type ReactNode } from "react";
 import { StateMark } from "./state-mark.tsx";
 
 type StepListProps = {
   readonly steps: readonly (readonly [word: string, means: string])[];
-  /** The index of the step that is due; their number when all are done. */
+  /** The index of the current step, or the number of steps when all are done. */
   readonly due: number;
-  /** What stands below the step that is due. */
+  /** The content below the current step. */
   readonly children?: ReactNode;
 };
 

@@ -15,8 +15,8 @@ type StreamHeadProps = {
 };
 
 /**
- * Where the guest runs, once it has changed its node while the page was open. A node that loses power may take the connection with
- * it, and then no goodbye tells of the move.
+ * Reports the VM's new node if it moved while the page was open. A node that loses power can drop the connection
+ * without a close frame that reports the move.
  */
 function useSeenMove(address: MachineAddress): string | undefined {
   const { machine, feed } = useMachine(address);
@@ -25,7 +25,7 @@ function useSeenMove(address: MachineAddress): string | undefined {
   if (node !== undefined && !nodes.includes(node)) {
     setNodes([...nodes, node]);
   }
-  return node !== undefined && nodes.length > 1 ? `the guest runs on ${node} now` : undefined;
+  return node !== undefined && nodes.length > 1 ? `the VM now runs on ${node}` : undefined;
 }
 
 function sayState({ says, isAgain, move }: StreamState, seenMove: string | undefined): string {
@@ -33,15 +33,15 @@ function sayState({ says, isAgain, move }: StreamState, seenMove: string | undef
     return says;
   }
   const news = move ?? seenMove;
-  return news === undefined ? "Connected again" : `${news}; connected again`;
+  return news === undefined ? "Reconnected" : `${news}; reconnected`;
 }
 
-/** The head of a page with a screen or a serial line. */
+/** The header of the VNC and serial console pages. */
 export function StreamHead({ title, namespace, name, state, onConnect, children }: StreamHeadProps): ReactNode {
   const seenMove = useSeenMove({ namespace, name });
   return (
     <>
-      <nav aria-label="Where this is" className="tw-crumbs">
+      <nav aria-label="Breadcrumb" className="tw-crumbs">
         <PageLink to={{ tag: "machines" }}>Virtual machines</PageLink> <span aria-hidden="true">›</span>{" "}
         <PageLink to={{ tag: "machine", namespace, name }}>{name}</PageLink>
       </nav>
@@ -60,7 +60,7 @@ export function StreamHead({ title, namespace, name, state, onConnect, children 
                 onConnect(state.isTaken);
               }}
             >
-              {state.isTaken ? "Take it over" : "Connect again"}
+              {state.isTaken ? "Take it over" : "Reconnect"}
             </Button>
           )}
           {children}

@@ -1,4 +1,7 @@
-/** The change of a guest that is the template of its ProtectedVM, as an imported one is: while it is shut down, and not its disks. */
+/**
+ * Hardware change of a VM defined by its ProtectedVM's template, such as an imported one. It must be shut down; its
+ * disks cannot change.
+ */
 import { type ReactNode, useState } from "react";
 import { GROUP } from "../../../api/custom-resource.ts";
 import { isShutDown } from "../../core/guest-changes.ts";
@@ -16,8 +19,8 @@ import { mergeJson, readPath } from "../../../lib/json-merge.ts";
 import { allowsNetworkLoss } from "../../../api/network-obstacles.ts";
 
 const STEPS = [
-  ["Shut it down", "From inside, when it suits you. It stays off."],
-  ["Change", "Both sides get the new hardware."],
+  ["Shut it down", "From the guest OS, when it suits you. It stays off."],
+  ["Change", "Both replicas get the new hardware."],
   ["Start", "It boots from its disks, and is protected again."],
 ] as const;
 
@@ -41,12 +44,12 @@ export function TemplateChange({ vm }: { readonly vm: ShownVm }): ReactNode {
   const [sent, setSent] = useState<SentOperation | undefined>();
   const { says, patch } = planHardwareChange(machine, form.values);
   const steps = [
-    <PageLink to={{ tag: "screen", namespace, name }}>Open its screen</PageLink>,
+    <PageLink to={{ tag: "screen", namespace, name }}>Open its VNC console</PageLink>,
     <ConfirmButton
       label="Change it"
       look="primary"
       question={{ asks: `Change ${name}?`, explains: says }}
-      refused={missingRight ?? (form.isRight && says.length === 0 ? "Nothing is changed yet." : undefined)}
+      refused={missingRight ?? (form.isRight && says.length === 0 ? "No changes yet." : undefined)}
       attempt={form.attempt}
       onConfirm={async () => {
         if (readPath(patch, "template", "spec", "networks") !== undefined && !allowsNetworkLoss(vm)) {
@@ -70,7 +73,8 @@ export function TemplateChange({ vm }: { readonly vm: ShownVm }): ReactNode {
           <HardwareControls form={form} machine={machine} namespace={namespace} />
           <h2>Disks</h2>
           <p className="tw-form__note">
-            This guest exists only under protection, and keeps its disks. For other ones, export it and import it again.
+            This VM is defined by its ProtectedVM, so its disks are fixed. To change them, export it and import it
+            again.
           </p>
         </>
       )}

@@ -17,7 +17,7 @@ export function ActivityPage(): ReactNode {
   const changes = useFeed<ObjectHead>("ChangingMachine").objects.filter((each) => findChangeTask(each) !== undefined);
   const running = feed.objects.filter((vm) => findVmCondition(vm, "Reconciling")?.status === "True");
   const count = running.length + changes.length;
-  const sentence = count === 0 ? `Nothing is under way${sayWhere(namespace)}.` : `Under way: ${count}.`;
+  const sentence = count === 0 ? `Nothing is in progress${sayWhere(namespace)}.` : `In progress: ${count}.`;
   return (
     <div className={classOfFeeds(feed, events)}>
       <PageHead title="Activity" sentence={sayIfLive(feed, sentence)} />
@@ -44,14 +44,14 @@ const writeKey = ({
   readonly name?: string;
 }): string => `${namespace}/${name}`;
 
-/** The one machine that has this name, or else the only one whose name contains the text. */
+/** The one VM that has this name, or else the only one whose name contains the text. */
 function findMeant(vms: readonly ShownVm[], text: string): ShownVm | undefined {
   const named = vms.filter(({ metadata }) => metadata.name === text || writeKey(metadata) === text);
   const found = named.length > 0 ? named : vms.filter(({ metadata }) => writeKey(metadata).includes(text));
   return text !== "" && found.length === 1 ? found[0] : undefined;
 }
 
-/** The filter stands in the address, so that it can be sent to somebody else. */
+/** The filter is stored in the URL, so that it can be shared. */
 function Events({ feed, vms }: { readonly feed: Feed<KubeEvent>; readonly vms: readonly ShownVm[] }): ReactNode {
   const [path = "", query = ""] = useAddress().split("?");
   const typed = new URLSearchParams(query).get("text") ?? "";
@@ -71,13 +71,13 @@ function Events({ feed, vms }: { readonly feed: Feed<KubeEvent>; readonly vms: r
             goTo(value === "" ? path : `${path}?${new URLSearchParams({ text: value })}`, true);
           }}
         />
-        <p>Name one machine to see the events of its instances and its GuestPair as well.</p>
+        <p>Enter a VM&apos;s name to see the events of its VMIs and its GuestPair as well.</p>
       </search>
       {meant === undefined ? (
         <EventList
           events={feed.objects.filter(({ regarding = {} }) => writeKey(regarding).includes(text))}
           feeds={[feed]}
-          ofWhat={text === "" ? "" : " of such a name"}
+          ofWhat={text === "" ? "" : " for that name"}
         />
       ) : (
         <MachineEvents vm={meant} />
@@ -94,7 +94,7 @@ function Task({ vm }: { readonly vm: ShownVm }): ReactNode {
       <PageLink to={{ tag: "machine", namespace, name }}>{name}</PageLink>
       <span>{toSentence(findVmCondition(vm, "Reconciling")?.message ?? "")}</span>
       {percent !== undefined && percent < 100 && (
-        <progress value={percent} max="100" aria-label={`The copy of ${name}`} />
+        <progress value={percent} max="100" aria-label={`Sync progress of ${name}`} />
       )}
     </li>
   );

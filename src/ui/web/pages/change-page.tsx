@@ -1,4 +1,6 @@
-/** Changes processors, memory, networks and disks. Both sides must be the same machine, so it takes steps, and a restart. */
+/**
+ * Page for changing CPUs, memory, networks and disks. Both replicas need identical hardware, so this requires a restart.
+ */
 import { type ReactNode, useState } from "react";
 import { type ChangeTask } from "../../api/change-task.ts";
 import { machineNameOf } from "../../../api/recover-from.ts";
@@ -13,10 +15,10 @@ import { classOfFeeds, PageHead, sayIfLive, sayMissing } from "../components/pag
 import { TemplateChange } from "../components/template-change.tsx";
 import { type MachineAddress } from "../route.ts";
 
-/** The task leaves the VirtualMachine when that is protected again; the page keeps it, to show the last steps. */
+/** The task is removed from the VirtualMachine once it is protected again. The page retains it to show the last steps. */
 type Finished = { readonly task: ChangeTask; readonly machineName: string };
 
-/** While the machine has no ProtectedVM, only its task tells that it is the one of this address. */
+/** While the VM has no ProtectedVM, only its task links it to the name in the URL. */
 function findChanged(
   { namespace, name }: MachineAddress,
   machines: readonly ClusterObject[],
@@ -47,7 +49,7 @@ export function ChangePage(address: MachineAddress): ReactNode {
         setFinished({ task: { ...task, isChanged: true }, machineName: machine.metadata.name });
       };
       return [
-        "You may leave this page, and go on later.",
+        "You can leave this page and continue later.",
         <MachineChange machine={machine} task={task} vm={vm} onProtected={finish} />,
       ];
     }
@@ -69,10 +71,10 @@ function renderForm(
   machine: ClusterObject | undefined,
   all: Feed<unknown>,
 ): readonly [string, ReactNode?] {
-  const sentence = "Both sides have to be the same machine, so new hardware takes one restart.";
-  // A change ends the protection and begins another, which would boot the guest here whatever its former site does.
+  const sentence = "Both replicas need identical hardware, so a change requires one restart.";
+  // A change recreates the protection, which would boot the VM here regardless of its source site.
   if ((vm.status?.recovery?.return?.phase ?? "CalledOff") !== "CalledOff") {
-    return ["It is on its way back to its former site, or there already, so it cannot be changed here."];
+    return ["Its failback to the source site is in progress or complete, so it cannot be changed here."];
   }
   if (machine !== undefined) {
     return [sentence, <MachineChangeForm machine={machine} vm={vm} />];

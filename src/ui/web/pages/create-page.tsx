@@ -1,4 +1,4 @@
-/** Makes a VirtualMachine and its ProtectedVM in one go. */
+/** Page that creates a VirtualMachine together with its ProtectedVM. */
 import { type ReactNode } from "react";
 import { validateName } from "../../core/form-fields.ts";
 import { POD_NETWORK, readHardware } from "../../core/machine-hardware.ts";
@@ -30,9 +30,9 @@ import { useListing } from "../use-query.ts";
 type Fields = ProtectionFields & MachineFields;
 
 const SOURCES = [
-  ["image", "A disk image", "with a system on it, such as a cloud image."],
-  ["iso", "An ISO", "from which you install a system on an empty disk."],
-  ["template", "A template:", "a machine that is switched off, whose disks are cloned."],
+  ["image", "A disk image", "with an OS on it, such as a cloud image."],
+  ["iso", "An ISO", "from which you install an OS on an empty disk."],
+  ["template", "A template:", "a stopped VM whose disks are cloned."],
 ] as const;
 
 const PROPOSED = {
@@ -49,7 +49,7 @@ const PROPOSED = {
 };
 
 const NO_CDI =
-  "The volumes of a new machine are DataVolumes, which this cluster does not have: install CDI, or import a file.";
+  "The volumes of a new VM are DataVolumes, which this cluster does not have: install CDI, or import a file.";
 
 function useCreationForm() {
   const { namespace: shown } = useConsole();
@@ -105,14 +105,14 @@ export function CreatePage(): ReactNode {
       more: encodeOptions(values),
     }),
   );
-  // The VirtualMachine is not there yet, so doctor gets its spec as a template.
+  // The VirtualMachine does not exist yet, so doctor gets its spec as a template.
   const examined = {
     ...protection,
     spec: mergeJson(protection.spec, { virtualMachineRef: null, virtualMachineTemplate: { spec: machine.spec } }),
   };
   return (
     <>
-      <PageHead title="Create a machine" sentence="It is protected from its first start on.">
+      <PageHead title="Create a VM" sentence="It is protected from its first boot.">
         <PageLink to={{ tag: "import" }} className="pf-v6-c-button pf-m-secondary">
           Import from files instead
         </PageLink>
@@ -130,7 +130,7 @@ export function CreatePage(): ReactNode {
           <TextField says="Name" {...form.bind("name")} />
           <TextField says="Namespace" suggestions={namespaces} {...form.bind("namespace")} />
         </div>
-        <RadioField says="It is made from" options={SOURCES} {...form.bind("source")} />
+        <RadioField says="Create from" options={SOURCES} {...form.bind("source")} />
         <SourceControls form={form} templates={templates} />
         <h2>Hardware</h2>
         <MachineControls form={form} namespace={listed} />
@@ -153,7 +153,7 @@ function SourceControls({
     return (
       <SelectField
         says="Template"
-        hint="A machine of this namespace that is switched off and not protected."
+        hint="A stopped, unprotected VM in this namespace."
         options={templates}
         {...form.bind("template")}
       />
@@ -162,7 +162,7 @@ function SourceControls({
   return (
     <>
       <TextField
-        says={source === "iso" ? "Address of the ISO" : "Address of the image"}
+        says={source === "iso" ? "ISO URL" : "Image URL"}
         hint="https://, or docker:// for a registry. The cluster fetches it from there."
         {...form.bind("address")}
       />
@@ -171,16 +171,16 @@ function SourceControls({
           <summary>Users and keys, for cloud-init</summary>
           <LongTextField
             says="User data"
-            hint="It begins with #cloud-config. Whoever may read the machine can read it."
+            hint="Starts with #cloud-config. Anyone who can read the VM can read it."
             {...form.bind("userData")}
           />
         </details>
       )}
       {hasIsoVolume(form.values) && (
         <>
-          <TextField says="Room for the ISO" {...form.bind("isoSize")} />
+          <TextField says="ISO volume size" {...form.bind("isoSize")} />
           <NoticeBox tone="info" title="The second node fetches this CD, too.">
-            <p>If the address does not answer that node, the drive is empty there, and Doctor says so.</p>
+            <p>If that node cannot reach the URL, its drive is empty, and Doctor reports that.</p>
           </NoticeBox>
         </>
       )}
@@ -202,22 +202,22 @@ function MachineControls({ form, namespace }: { readonly form: Form<Fields>; rea
   const classes = useListing("StorageClass", undefined).names;
   return (
     <div className="tw-form__pair">
-      <TextField says="Processors" {...form.bind("processors")} />
+      <TextField says="CPUs" {...form.bind("processors")} />
       <TextField says="Memory" {...form.bind("memory")} />
       <TextField
         says="Storage class"
-        hint="That of the cluster if empty."
+        hint="Leave empty for the cluster's default."
         suggestions={classes}
         {...form.bind("storageClass")}
       />
       {form.values.source !== "template" && (
         <>
-          <TextField says="Size of the disk" {...form.bind("diskSize")} />
+          <TextField says="Disk size" {...form.bind("diskSize")} />
           <SelectField says="Firmware" options={FIRMWARES} {...form.bind("firmware")} />
-          <SelectField says="Disk and card" options={DEVICES} {...form.bind("devices")} />
+          <SelectField says="Disk bus and NIC" options={DEVICES} {...form.bind("devices")} />
           <TextField
             says="Network"
-            hint="On pod, Services follow a failover, but open connections end."
+            hint="On the pod network, Services follow a failover, but open connections end."
             suggestions={networks}
             {...form.bind("network")}
           />

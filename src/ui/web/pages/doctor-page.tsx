@@ -1,4 +1,4 @@
-/** The findings of `kubectl twinrun doctor`: of the cluster with all its machines, or with one. */
+/** The findings of `kubectl twinrun doctor` for the cluster, with all of its VMs or one. */
 import { type ReactNode } from "react";
 import { countFindings, type FindingGroup, sortGroups, writeSum } from "../../doctor/core/findings.ts";
 import { toSentence } from "../../core/protection-summary.ts";
@@ -13,11 +13,11 @@ import { PageHead } from "../components/page-head.tsx";
 import { type MachineAddress } from "../route.ts";
 import { useQuery } from "../use-query.ts";
 
-/** Findings are as of the moment in which they were asked for; older ones lose their colour. */
+/** Findings are a snapshot. After this time they are greyed out. */
 const OLD_MS = 300_000;
 const GROUPS_MAX = 200;
 
-/** 0 while there is no answer. */
+/** Returns 0 before the first response. */
 function useAge(answeredAtMs: number): number {
   const nowMs = useNow();
   return answeredAtMs === 0 ? 0 : Math.max(0, nowMs - answeredAtMs);
@@ -25,10 +25,10 @@ function useAge(answeredAtMs: number): number {
 
 function sayChecked(groups: readonly FindingGroup[] | undefined, ageMs: number, isAsking: boolean): string {
   if (isAsking) {
-    return "The cluster is being checked. That changes nothing.";
+    return "Checking the cluster. This changes nothing.";
   }
   return groups === undefined
-    ? "Nothing is known."
+    ? "No results."
     : `Checked ${writeAge(ageMs)} ago: ${writeSum(countFindings(groups), plainPaint)}.`;
 }
 
@@ -55,7 +55,7 @@ export function DoctorPage({ namespace, name }: Partial<MachineAddress>): ReactN
         sentence={sayChecked(groups, ageMs, isAsking)}
         of={of}
       >
-        <Button refused={isAsking ? "The check is under way." : undefined} onPress={askAgain}>
+        <Button refused={isAsking ? "The check is in progress." : undefined} onPress={askAgain}>
           Check again
         </Button>
         <BundleButton of={of} />
@@ -88,7 +88,7 @@ function Groups({ groups = [] }: { readonly groups: readonly FindingGroup[] | un
         })}
       {groups.length > GROUPS_MAX && (
         <p className="tw-section">
-          These are the worst {GROUPS_MAX} of {groups.length}. The page of each machine has its own check.
+          Showing the worst {GROUPS_MAX} of {groups.length}. The page of each VM has its own check.
         </p>
       )}
     </>

@@ -38,6 +38,6 @@ function sayCount(all: number, open: number, where: string): string {
     return `Nothing has failed${where}.`;
   }
   return open === 0
-    ? `All that failed${where} works again.`
-    : `${open} of ${all} ${open === 1 ? "needs" : "need"} somebody.`;
+    ? `All failed components${where} are back in service.`
+    : `${open} of ${all} ${open === 1 ? "needs" : "need"} attention.`;
 }

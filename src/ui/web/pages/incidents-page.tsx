@@ -1,4 +1,4 @@
-/** The watchdog's incidents, as `kubectl twinrun incidents` and `notify test` have them. */
+/** The watchdog's incidents: the page for `kubectl twinrun incidents` and `notify test`. */
 import { type ReactNode, useEffect, useState } from "react";
 import { type CallRequest } from "../../api/console-protocol.ts";
 import { toSentence } from "../../core/protection-summary.ts";
@@ -19,12 +19,12 @@ import { StateMark } from "../components/state-mark.tsx";
 import { call } from "../api-client.ts";
 import { useQuery } from "../use-query.ts";
 
-/** Each question starts a process in the watchdog's pod. */
+/** Each query starts a process in the watchdog's pod. */
 const ASK_EVERY_MS = 60_000;
 
 const TEST_QUESTION = {
-  asks: "Send a test message to people?",
-  explains: ["The message is marked critical, so that it goes the way of the gravest notices."],
+  asks: "Send a test notification to the real recipients?",
+  explains: ["The test alert is critical, so it takes the route of real critical alerts."],
 };
 
 type Tell = (request: CallRequest) => Promise<void>;
@@ -57,7 +57,7 @@ export function IncidentsPage(): ReactNode {
           <>
             <AcknowledgeButton tell={tell} />
             <ConfirmButton
-              label="Send a test message"
+              label="Send a test notification"
               question={TEST_QUESTION}
               onConfirm={() => tell({ verb: "notify", cluster, systemNamespace })}
             />
@@ -102,7 +102,7 @@ function Incidents({ report, tell }: { readonly report: IncidentReport; readonly
       </ul>
       {report.over.length > 0 && (
         <section className="tw-section" aria-labelledby="over">
-          <h2 id="over">Over within a day</h2>
+          <h2 id="over">Resolved in the last day</h2>
           <ol className="tw-log">
             {report.over.map(({ incident, code, endedAt, failed }) => (
               <li key={`${incident} ${code} ${endedAt ?? ""}`}>
@@ -119,7 +119,7 @@ function Incidents({ report, tell }: { readonly report: IncidentReport; readonly
   );
 }
 
-/** As long as the watchdog allows. */
+/** The watchdog's limit. */
 const SILENCE_MS_MAX = 30 * 86_400_000;
 
 /** Without `incident` the user names one, which need not be open yet: before planned work, for example. */
@@ -132,12 +132,12 @@ function AcknowledgeButton({ incident, tell }: { readonly incident?: string; rea
   const [duration, setDuration] = useState("2h");
   const question = {
     asks: `Acknowledge ${incident ?? "an incident before it is open"}?`,
-    explains: ["Nobody gets notices of the incident for a while, not even that it goes on."],
+    explains: ["All notifications for the incident are silenced for this duration, including reminders."],
   };
   const send = async (): Promise<void> => {
     const ms = parseDuration(duration.trim()) ?? 0;
     if (ms < 1_000 || ms > SILENCE_MS_MAX) {
-      throw new Error("the time must be one such as 30m, 2h or 3d, of up to 30d");
+      throw new Error("the duration must be a value such as 30m, 2h or 3d, up to 30d");
     }
     const seconds = Math.round(ms / 1_000);
     await tell({ verb: "acknowledge", cluster, systemNamespace, incident: incident ?? typed.trim(), seconds });
@@ -149,7 +149,7 @@ function AcknowledgeButton({ incident, tell }: { readonly incident?: string; rea
         <TextField says="Incident" hint="Such as node/node-a." value={typed} onChange={setTyped} />
       )}
       <TextField
-        says="No notices for"
+        says="Silence for"
         hint="Such as 30m, 2h or 3d; 30d at most."
         value={duration}
         onChange={setDuration}

@@ -30,7 +30,7 @@ export function MachinePage({ namespace, name }: MachineAddress): ReactNode {
   const isOld = isOutdated(feed);
   return (
     <div className={classOfFeeds(feed)}>
-      <nav aria-label="Where this is" className="tw-crumbs">
+      <nav aria-label="Breadcrumb" className="tw-crumbs">
         <PageLink to={{ tag: "machines" }}>Virtual machines</PageLink> <span aria-hidden="true">›</span> {namespace}
       </nav>
       <FeedNotice feed={feed} kind="ProtectedVM" />
@@ -64,7 +64,7 @@ export function MachinePage({ namespace, name }: MachineAddress): ReactNode {
   );
 }
 
-/** The last figures of a VM in an unknown state, such as its disks in sync, would read as current. */
+/** The last metrics of a VM in an unknown state, such as its disks in sync, would read as current. */
 function CurrentFigures({ machine: { vm, summary }, nowMs }: Pick<HeadProps, "machine" | "nowMs">): ReactNode {
   return summary.tone === "unknown" ? null : (
     <>
@@ -88,7 +88,7 @@ function Missing({ name, phase }: { readonly name: string; readonly phase: strin
 type HeadProps = {
   readonly machine: ShownMachine;
   readonly nowMs: number;
-  /** When the machine was last seen, if the page is out of date. */
+  /** When the VM was last seen, if the page is out of date. */
   readonly liveAtMs: number | undefined;
   readonly onSent: (sent: SentOperation) => void;
 };
@@ -123,10 +123,10 @@ function Head({ machine: { vm, summary }, nowMs, liveAtMs, onSent }: HeadProps):
 }
 
 const MORE_PAGES = [
-  ["serial", "Open serial line"],
+  ["serial", "Open serial console"],
   ["change", "Change hardware"],
   ["points", "Recovery points"],
-  ["check", "Check it"],
+  ["check", "Run checks"],
   ["export", "Export"],
   ["yaml", "Show YAML"],
 ] as const;
@@ -146,7 +146,7 @@ function MachineButtons({ vm, onSent }: { readonly vm: ShownVm; readonly onSent:
       {longerPause !== undefined && <OperationButton operation={longerPause} vm={vm} onSent={onSent} />}
       {first !== undefined && <OperationButton operation={first} vm={vm} onSent={onSent} />}
       <PageLink to={{ tag: "screen", namespace, name }} className="pf-v6-c-button pf-m-primary">
-        Open screen
+        Open VNC console
       </PageLink>
       <details
         ref={more}
@@ -184,7 +184,7 @@ function MachineButtons({ vm, onSent }: { readonly vm: ShownVm; readonly onSent:
   );
 }
 
-/** What `kubectl twinrun describe` lists, for whoever wants to know why. */
+/** The VM's conditions, as `kubectl twinrun describe` lists them. */
 function Conditions({ vm }: { readonly vm: ShownVm }): ReactNode {
   const { conditions = [] } = vm.status ?? {};
   return conditions.length === 0 ? null : (
@@ -203,7 +203,7 @@ function WhatHappened({ vm, nowMs }: { readonly vm: ShownVm; readonly nowMs: num
   const turns = listTurns(vm).slice(0, SHOWN_MAX);
   return turns.length === 0 ? null : (
     <section className="tw-section" aria-labelledby="happened">
-      <h2 id="happened">What happened</h2>
+      <h2 id="happened">History</h2>
       <ol className="tw-log">
         {turns.map(({ at, says, by }) => (
           <li key={at + says}>
@@ -212,7 +212,7 @@ function WhatHappened({ vm, nowMs }: { readonly vm: ShownVm; readonly nowMs: num
             </time>
             <span>
               {toSentence(says)}
-              {by !== undefined && ` Asked for by ${by}.`}
+              {by !== undefined && ` Requested by ${by}.`}
             </span>
           </li>
         ))}

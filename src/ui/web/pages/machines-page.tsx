@@ -12,12 +12,12 @@ import { OtherClusters } from "../components/other-clusters.tsx";
 import { classOfFeeds, sayIfLive } from "../components/page-head.tsx";
 import { PairGlyph } from "../components/pair-glyph.tsx";
 
-/** More rows than anybody reads would make every change slow; the worst are the first. */
+/** Rendering all rows would make every update slow. The worst come first. */
 const ROWS_AT_FIRST = 50;
 const STATES: Readonly<Record<Tone, string>> = {
   down: "Down",
   unknown: "Unknown",
-  needsYou: "Needs somebody",
+  needsYou: "Needs attention",
   mending: "Not protected yet",
   off: "Stopped",
   good: "Protected",
@@ -25,7 +25,7 @@ const STATES: Readonly<Record<Tone, string>> = {
 
 type Filter = { readonly text: string; readonly state: string; readonly namespace: string };
 
-/** The filter stands in the address, so that it can be sent to somebody else. */
+/** The filter is stored in the URL, so that it can be shared. */
 function useFilter(): readonly [Filter, (change: Partial<Filter>) => void] {
   const [path = "", query = ""] = useAddress().split("?");
   const given = new URLSearchParams(query);
@@ -75,13 +75,13 @@ export function MachinesPage(): ReactNode {
         </div>
         <div className="tw-head__do">
           <PageLink to={{ tag: "import" }} className="pf-v6-c-button pf-m-secondary">
-            Import a machine
+            Import a VM
           </PageLink>
           <PageLink to={{ tag: "create" }} className="pf-v6-c-button pf-m-secondary">
-            Create a machine
+            Create a VM
           </PageLink>
           <PageLink to={{ tag: "protect" }} className="pf-v6-c-button pf-m-primary">
-            Protect a machine
+            Protect a VM
           </PageLink>
         </div>
       </header>
@@ -232,16 +232,16 @@ function NothingYet(): ReactNode {
       <PairGlyph tone="off" />
       <h1>No virtual machine is protected yet</h1>
       <p>
-        A protected machine has a copy on a second node that is a few milliseconds old. When its node fails, the copy
-        goes on.
+        A protected VM has a standby on a second node, a few milliseconds behind. When its node fails, the standby takes
+        over.
         {objects.length > 0 && ` Virtual machines in this cluster: ${objects.length}.`}
       </p>
       <PageLink to={{ tag: "protect" }} className="pf-v6-c-button pf-m-primary">
-        Protect a machine
+        Protect a VM
       </PageLink>
       <p className="tw-inline">
-        <PageLink to={{ tag: "import" }}>Import a machine</PageLink>
-        <PageLink to={{ tag: "create" }}>Create a machine</PageLink>
+        <PageLink to={{ tag: "import" }}>Import a VM</PageLink>
+        <PageLink to={{ tag: "create" }}>Create a VM</PageLink>
         <PageLink to={{ tag: "doctor" }}>Check the cluster</PageLink>
       </p>
     </div>

@@ -79,7 +79,9 @@ function NodeItem({ summary, nodes, vms }: NodeItemProps): ReactNode {
   const { name } = node.metadata;
   const facts: MaintenanceFacts = { node, nodes, pairs: pairs.objects };
   const unknown =
-    pairs.phase === "live" ? undefined : "You cannot see GuestPairs, without which nobody knows whether it may.";
+    pairs.phase === "live"
+      ? undefined
+      : "You cannot see GuestPairs, which are needed to check that maintenance is safe.";
   const word = isReady ? "Ready" : "Not ready";
   return (
     <li className="tw-node">
@@ -114,14 +116,14 @@ function Agent({ node, pairs, nowMs }: AgentProps): ReactNode {
   return phase === "loading" ? null : <p className={isWrong ? "tw-warning" : ""}>{sentence}</p>;
 }
 
-/** What the loss of the node would mean is said only of guests that are seen as they are now. */
+/** The node's VMs. The impact of a node failure is stated only while their data is current. */
 function Guests({ summary, feed }: { readonly summary: NodeSummary; readonly feed: Feed<ShownVm> }): ReactNode {
   const { namespace } = useConsole();
   const { running, standingBy, sentence } = summary;
-  const ofLive = namespace === undefined ? sentence : `Of namespace ${namespace} alone: ${sentence}`;
+  const ofLive = namespace === undefined ? sentence : `In namespace ${namespace} only: ${sentence}`;
   return (
     <>
-      <p>{feed.phase === "live" ? ofLive : "What its loss would mean is not known."}</p>
+      <p>{feed.phase === "live" ? ofLive : "The impact of its failure is unknown."}</p>
       <GuestLinks says="Runs" keys={running} />
       <GuestLinks says="Standby of" keys={standingBy} />
     </>
@@ -134,7 +136,7 @@ const UNFOLDED_MAX = 8;
 function GuestLinks({ says, keys }: { readonly says: string; readonly keys: readonly string[] }): ReactNode {
   if (keys.length > UNFOLDED_MAX) {
     return (
-      <LazyFold says={`${says} ${keys.length.toLocaleString("en")} guests`}>
+      <LazyFold says={`${says} ${keys.length.toLocaleString("en")} VMs`}>
         <p>
           <Links keys={keys} />
         </p>
@@ -160,7 +162,7 @@ function Links({ keys }: { readonly keys: readonly string[] }): ReactNode {
   });
 }
 
-/** The guests with a side on a node in maintenance, and what each waits for. */
+/** The VMs with a replica on a node in maintenance, and what each is waiting for. */
 function Leaving({ facts }: { readonly facts: MaintenanceFacts }): ReactNode {
   const guests = listGuestsOn(facts);
   return guests.length === 0 ? null : (
@@ -168,9 +170,9 @@ function Leaving({ facts }: { readonly facts: MaintenanceFacts }): ReactNode {
       <progress
         value={guests.filter(({ awaits }) => awaits === undefined).length}
         max={guests.length}
-        aria-label="Guests that can do without it"
+        aria-label="VMs that no longer need this node"
       />
-      <ColumnTable says={`Guests on ${facts.node.metadata.name}`} columns={guestColumns} rows={guests} />
+      <ColumnTable says={`VMs on ${facts.node.metadata.name}`} columns={guestColumns} rows={guests} />
     </div>
   );
 }
@@ -179,7 +181,7 @@ type Explained = { readonly refusal: string | undefined; readonly explains: read
 
 const explainEnd = (name: string): Explained => ({
   refusal: undefined,
-  explains: [`Guests may use ${name} again; those without a standby get one.`],
+  explains: [`VMs may use ${name} again; those without a standby get one.`],
 });
 
 function explainStart(facts: MaintenanceFacts, unknown: string | undefined): Explained {
@@ -190,7 +192,7 @@ function explainStart(facts: MaintenanceFacts, unknown: string | undefined): Exp
 
 type MaintenanceButtonProps = {
   readonly facts: MaintenanceFacts;
-  /** Why the console cannot tell whether a maintenance may begin. */
+  /** The reason why the console cannot determine whether maintenance may start. */
   readonly unknown: string | undefined;
   readonly isBegun: boolean;
 };
@@ -205,7 +207,7 @@ function MaintenanceButton({ facts, unknown, isBegun }: MaintenanceButtonProps):
   });
   const { name } = facts.node.metadata;
   const { refusal, explains } = isBegun ? explainEnd(name) : explainStart(facts, unknown);
-  const verb = isBegun ? "End" : "Begin";
+  const verb = isBegun ? "End" : "Start";
   const question = { asks: `${verb} the maintenance of ${name}?`, explains };
   const send = (): Promise<unknown> =>
     isBegun ? endMaintenance(cluster, facts.node) : beginMaintenance(cluster, () => latest.current, reason.trim());
@@ -218,7 +220,7 @@ function MaintenanceButton({ facts, unknown, isBegun }: MaintenanceButtonProps):
   );
 }
 
-/** What is wrong with the node, what it is made of, and how its links are. */
+/** The node's problems, hardware and link states. */
 function NodeDetails({ node, vms }: { readonly node: Node; readonly vms: readonly ShownVm[] }): ReactNode {
   const { name } = node.metadata;
   const wrong = [

@@ -1,4 +1,4 @@
-/** The recovery points of one machine: where they go, which there are, and the way to the site that has them. */
+/** The recovery points of one VM: its policy, the list of points, and links to the site that stores them. */
 import { type ReactNode, useState } from "react";
 import { toSentence } from "../../core/protection-summary.ts";
 import { listPointColumns } from "../../core/recovery-table.ts";
@@ -45,8 +45,8 @@ export function PointsPage(address: MachineAddress): ReactNode {
 
 const sayPoints = (vm: ShownVm): string =>
   hasPolicy(vm)
-    ? toSentence(findVmCondition(vm, "RecoveryPointFresh")?.message ?? "the operator has not looked yet")
-    : `None are made: ${vm.metadata.name} would be lost with this site.`;
+    ? toSentence(findVmCondition(vm, "RecoveryPointFresh")?.message ?? "the operator has not reported yet")
+    : `No recovery points are created: ${vm.metadata.name} would be lost with this site.`;
 
 const findPolicyName = ({ spec }: ShownVm): string | undefined => spec?.disasterRecovery?.policyRef.name;
 
@@ -67,7 +67,7 @@ function PolicyChoice({
     <>
       {feed.phase === "refused" && <FeedNotice feed={feed} kind="DRPolicy" />}
       {feed.phase === "live" && chosen === undefined && (
-        <p>This cluster has no DRPolicy. An administrator makes one for each vault.</p>
+        <p>This cluster has no DRPolicy. An administrator creates one for each vault.</p>
       )}
       {chosen !== undefined && (
         <div className="tw-inline">
@@ -93,7 +93,7 @@ function Points({ vm }: { readonly vm: ShownVm }): ReactNode {
       <FactList facts={listRecoveryFields(vm, nowMs).filter(([name]) => name !== "Points")} />
       {points.length > 0 && (
         <>
-          <ColumnTable says="Table of the points" columns={listPointColumns(nowMs)} rows={points} />
+          <ColumnTable says="Recovery point table" columns={listPointColumns(nowMs)} rows={points} />
           <p>The vault may have more points than these. A point is tested or started at the site of the vault.</p>
           <OtherSites vm={vm} />
         </>
@@ -108,7 +108,7 @@ function OtherSites({ vm }: { readonly vm: ShownVm }): ReactNode {
   const guest = `${vm.metadata.namespace ?? ""}/${vm.metadata.name}`;
   const others = clusters.clusters.filter(({ name }) => name !== cluster);
   return others.length === 0 ? (
-    <p>Open the console of that site, and choose Recovery, Bring a guest here, for {guest}.</p>
+    <p>Open the console of that site, and choose Recovery, Recover a VM, for {guest}.</p>
   ) : (
     <div className="tw-inline">
       {others.map(({ name }) => (
@@ -120,7 +120,7 @@ function OtherSites({ vm }: { readonly vm: ShownVm }): ReactNode {
   );
 }
 
-/** The index of the step that is due in each phase of a return. */
+/** The index of the current step in each phase of a failback. */
 const DUE_STEPS = {
   CalledOff: 0,
   Overtaken: 0,
@@ -139,15 +139,15 @@ function WayBack({ vm, site, onSent }: WayBackProps): ReactNode {
   const known = findReturnStatus(vm);
   const phase = known?.phase ?? "CalledOff";
   const steps = [
-    ["Ask for it", `${site} has to be back, and to have the guest still. Only the difference crosses the line.`],
-    ["Send what it has written", "The vault of this site gets it. The guest runs on here."],
-    [`Bring the disks at ${site} up to date`, "The guest runs on here."],
-    ["Hand it over", `The guest stands still here, the rest follows, and it boots at ${site}. No write is lost.`],
+    ["Request it", `${site} must be up and still have the VM. Only the changes cross the WAN link.`],
+    ["Send the changes", "This site's vault receives them. The VM keeps running here."],
+    [`Bring the disks at ${site} up to date`, "The VM keeps running here."],
+    ["Cut over", `The VM is paused here, the last changes are sent, and it boots at ${site}. No write is lost.`],
   ] as const;
   const operation = isReturnAsked(vm) || phase !== "CalledOff" ? callOffReturn(cluster, vm) : sendBack(cluster, vm);
   return (
     <section className="tw-section" aria-labelledby="return">
-      <h2 id="return">Return to {site}</h2>
+      <h2 id="return">Failback to {site}</h2>
       <StepList steps={steps} due={DUE_STEPS[phase]}>
         <OperationButton operation={operation} vm={vm} onSent={onSent} />
       </StepList>

@@ -1,4 +1,4 @@
-/** Protects a virtual machine that exists, as `kubectl twinrun protect` does. */
+/** Page that protects an existing VM, like `kubectl twinrun protect`. */
 import { type ReactNode } from "react";
 import { findPresetObstacle } from "../../../api/guest-obstacles.ts";
 import { listTemplateObstacles } from "../../../cluster/core/objects/template-obstacles.ts";
@@ -37,13 +37,13 @@ export function ProtectPage(): ReactNode {
     .toSorted((one, other) => (keyOf(one) < keyOf(other) ? -1 : 1));
   const sentence =
     virtualMachines.phase === "live" && free.length === 0
-      ? "There is no virtual machine that is not protected already."
-      : "It gets a copy on a second node, which goes on when the first one fails.";
+      ? "There are no unprotected VMs."
+      : "It gets a standby on a second node, which takes over when the first node fails.";
   return (
     <>
-      <PageHead title="Protect a machine" sentence={sentence}>
+      <PageHead title="Protect a VM" sentence={sentence}>
         <PageLink to={{ tag: "create" }} className="pf-v6-c-button pf-m-secondary">
-          Create a machine
+          Create a VM
         </PageLink>
       </PageHead>
       <FeedNotice feed={virtualMachines} kind="VirtualMachine" />
@@ -59,7 +59,7 @@ type Fields = ProtectionFields & {
   readonly maxPauseMs: string;
 };
 
-/** A machine that is restarted does not pause, so what was typed for that does not count. */
+/** A VM that is restarted does not pause, so the entered value is ignored. */
 const findPause = ({ mayRestart, maxPauseMs }: Fields): string => (mayRestart === "" ? maxPauseMs : "");
 
 function ProtectForm({ free }: { readonly free: readonly ClusterObject[] }): ReactNode {
@@ -72,7 +72,7 @@ function ProtectForm({ free }: { readonly free: readonly ClusterObject[] }): Rea
     },
     (values) => ({
       ...findProtectionTroubles(values),
-      machine: keys.includes(values.machine) ? undefined : "must be one that is there, and not protected",
+      machine: keys.includes(values.machine) ? undefined : "must exist and be unprotected",
       name: validateName(values.name),
       maxPauseMs: unlessEmpty(findPause(values), (text) => findPauseTrouble(Number(text))),
     }),
@@ -99,12 +99,12 @@ function ProtectForm({ free }: { readonly free: readonly ClusterObject[] }): Rea
       objects={[wanted]}
       examined={wanted}
       verb={`Protect ${virtualMachine}`}
-      refusal={refusals.length === 0 ? undefined : "This machine cannot be protected as it is."}
+      refusal={refusals.length === 0 ? undefined : "This VM cannot be protected as it is."}
       then={{ tag: "machine", namespace, name }}
     >
       <div className="tw-form__pair">
-        <SelectField says="Machine" options={keys} {...form.bind("machine")} />
-        <TextField says="Name of its protection" {...form.bind("name")} />
+        <SelectField says="Virtual machine" options={keys} {...form.bind("machine")} />
+        <TextField says="ProtectedVM name" {...form.bind("name")} />
       </div>
       {refusals.map((says) => (
         <NoticeBox key={says} tone="danger" title={toSentence(says)} />
@@ -119,13 +119,13 @@ function RunningControls({ form }: { readonly form: Form<Fields> }): ReactNode {
   return (
     <>
       <TickField
-        says="Restart it once if it runs. Without that it moves to the second node while it runs, and keeps its connections."
+        says="Restart it once if it is running. Otherwise it is live-migrated to the second node and keeps its connections."
         {...form.bind("mayRestart")}
       />
       {form.values.mayRestart === "" && (
         <TextField
-          says="Longest pause of the move"
-          hint={`In milliseconds; ${MAX_PAUSE_MS_DEFAULT} if empty. A machine that changes much memory needs more.`}
+          says="Maximum migration pause"
+          hint={`In milliseconds; ${MAX_PAUSE_MS_DEFAULT} if empty. A VM that dirties memory quickly needs more.`}
           {...form.bind("maxPauseMs")}
         />
       )}
@@ -133,7 +133,7 @@ function RunningControls({ form }: { readonly form: Form<Fields> }): ReactNode {
   );
 }
 
-/** Said at once, before the rest of the form is filled in for nothing. Doctor says what only limits the protection. */
+/** Lists blockers right away, before the user fills in the rest of the form. Doctor reports mere limitations later. */
 function listRefusals({ spec = {} }: ClusterObject): readonly string[] {
   const preset = findPresetObstacle(spec);
   const ofPodNetwork = listNetworkObstacles(readObject(spec, "template", "spec"), "", () => undefined);

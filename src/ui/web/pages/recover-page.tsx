@@ -1,4 +1,7 @@
-/** Tests, starts or moves a guest of another site here, as `kubectl twinrun recovery` does. The address may fill in `guest` and `verb`. */
+/**
+ * Page that tests, starts or moves another site's VM here, like `kubectl twinrun recovery`. The URL can preset the VM
+ * and verb.
+ */
 import { type ReactNode } from "react";
 import { askTakeover } from "../../core/new-recovery.ts";
 import {
@@ -15,9 +18,9 @@ import { PageHead } from "../components/page-head.tsx";
 import { PlaceControls, ProtectionControls, useProtectionChoices } from "../components/protection-controls.tsx";
 
 const DEEDS = [
-  ["test", "Test it.", "It boots in a network that leads nowhere, while the real one runs on at its site."],
-  ["start", "Start it.", "Its site is lost. It runs here from now on; what it wrote after the point is not in it."],
-  ["move", "Move it.", "It still runs at its site. Nothing of it is lost."],
+  ["test", "Test it.", "It boots in an isolated network, while the original keeps running at its site."],
+  ["start", "Start it.", "Its site is lost. It runs here from now on; writes after the recovery point are lost."],
+  ["move", "Move it.", "It still runs at its site. No data is lost."],
 ] as const;
 
 const VERBS: Readonly<Record<string, string>> = { test: "Test", start: "Start", move: "Move" };
@@ -34,10 +37,7 @@ export function RecoverPage(): ReactNode {
   const isTest = verb === "test";
   return (
     <>
-      <PageHead
-        title="Bring a guest here"
-        sentence="The vault of this cluster keeps recovery points of the guests of other sites."
-      />
+      <PageHead title="Recover a VM" sentence="This cluster's vault stores recovery points of VMs from other sites." />
       <DraftForm
         attempt={form.attempt}
         objects={[wanted]}
@@ -46,12 +46,12 @@ export function RecoverPage(): ReactNode {
         then={{ tag: "recovery" }}
       >
         <TextField
-          says="Guest"
-          hint="NAMESPACE/NAME at the site that it comes from, such as shop/web."
+          says="Source VM"
+          hint="NAMESPACE/NAME at its source site, such as shop/web."
           {...form.bind("guest")}
         />
         <TextField says="UID" hint="Only if the vault has several VMs of that name." {...form.bind("uid")} />
-        <RadioField says="What is to happen" options={DEEDS} {...form.bind("verb")} />
+        <RadioField says="Action" options={DEEDS} {...form.bind("verb")} />
         {verb !== "move" && (
           <TextField
             says="Recovery point"
@@ -59,10 +59,10 @@ export function RecoverPage(): ReactNode {
             {...form.bind("at")}
           />
         )}
-        {!isTest && <TextField says="Reason" hint="The vault keeps it, with your name." {...form.bind("reason")} />}
+        {!isTest && <TextField says="Reason" hint="The vault records it, with your name." {...form.bind("reason")} />}
         <div className="tw-form__pair">
-          <TextField says="Namespace here" {...form.bind("namespace")} />
-          <TextField says="Name here" {...form.bind("name")} />
+          <TextField says="Target namespace" {...form.bind("namespace")} />
+          <TextField says="Target name" {...form.bind("name")} />
         </div>
         {isTest ? <PlaceControls form={form} /> : <ProtectionControls form={form} />}
       </DraftForm>

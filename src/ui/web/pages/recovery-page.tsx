@@ -1,4 +1,4 @@
-/** Disaster recovery at this site: the guests that were brought here, where points go, and how well they kept their objective. */
+/** Disaster recovery page: the VMs recovered to this site, the DR policies, and RPO compliance. */
 import { type ReactNode, useState } from "react";
 import { sortWorstFirst, type Summarized, summarizePolicy } from "../../core/condition-summary.ts";
 import { encodeManifest } from "../../core/manifests.ts";
@@ -34,7 +34,7 @@ export function RecoveryPage(): ReactNode {
     <div className={classOfFeeds(feed, policies)}>
       <PageHead title="Recovery" sentence={sayIfLive(feed, warnOfUnknown(sending) ?? saySending(sending))}>
         <PageLink to={{ tag: "recover" }} className="pf-v6-c-button pf-m-primary">
-          Bring a guest here
+          Recover a VM
         </PageLink>
         <SiteCredentials />
       </PageHead>
@@ -51,12 +51,12 @@ export function RecoveryPage(): ReactNode {
 
 function saySending(vms: readonly ShownVm[]): string {
   if (vms.length === 0) {
-    return "No guest sends recovery points. With a DRPolicy they go to a vault at another site, where the guest can start after the loss of this one.";
+    return "No VM sends recovery points. A DRPolicy sends them to a vault at another site, where the VM can start if this site is lost.";
   }
   const late = vms.filter((vm) => !hasFreshPoint(vm)).length;
   return late === 0
-    ? "If this site were lost now, every guest that sends recovery points would have one that is new enough."
-    : `If this site were lost now, ${late} of the ${vms.length} guests that send recovery points would have none that is new enough.`;
+    ? "If this site were lost now, every VM that sends recovery points would meet its RPO."
+    : `If this site were lost now, ${late} of the ${vms.length} VMs that send recovery points would miss their RPO.`;
 }
 
 function Arrivals({ vms }: { readonly vms: readonly ShownVm[] }): ReactNode {
@@ -82,7 +82,7 @@ function Arrivals({ vms }: { readonly vms: readonly ShownVm[] }): ReactNode {
               ) : (
                 (summary.tone === "good" || summary.word === "Returning") && (
                   <PageLink to={{ tag: "points", namespace, name }} className="pf-v6-c-button pf-m-secondary">
-                    Return {name}
+                    Fail back {name}
                   </PageLink>
                 )
               )}
@@ -104,25 +104,20 @@ function Policy({ object, summary }: Summarized<ShownPolicy>): ReactNode {
       <dl className="tw-figures">
         {guests !== undefined && (
           <Figure
-            says="New enough"
+            says="Within RPO"
             value={`${guests.fresh} of ${guests.count}`}
-            note={`guests, at ${target?.endpoint ?? "the vault"}`}
+            note={`VMs, at ${target?.endpoint ?? "the vault"}`}
           />
         )}
         {oldestPointSeconds !== undefined && (
           <Figure
             says="Furthest behind"
             value={writeAge(1_000 * oldestPointSeconds)}
-            note={`your objective is ${writeAge(1_000 * recoveryPointObjectiveSeconds)}`}
+            note={`your RPO is ${writeAge(1_000 * recoveryPointObjectiveSeconds)}`}
           />
         )}
         {withinObjectivePercent !== undefined && (
-          <Figure
-            says="Within the objective"
-            value={String(withinObjectivePercent)}
-            unit="%"
-            note="of the last 30 days"
-          />
+          <Figure says="RPO compliance" value={String(withinObjectivePercent)} unit="%" note="of the last 30 days" />
         )}
       </dl>
       <FoldedManifest says={`YAML of ${name}`} objects={[encodeManifest(object)]} />
@@ -132,7 +127,7 @@ function Policy({ object, summary }: Summarized<ShownPolicy>): ReactNode {
 
 const DAY_MS = 86_400_000;
 const PERIODS = [
-  ["", "All that is known"],
+  ["", "All available"],
   ["1", "The last day"],
   ["7", "The last week"],
   ["30", "The last 30 days"],
@@ -156,8 +151,8 @@ function Report({ vms }: { readonly vms: readonly ShownVm[] }): ReactNode {
     <section className="tw-section" aria-labelledby="report">
       <h2 id="report">Report</h2>
       <p>
-        For how much of the time the newest point was as new as its policy wants. Not known is the time in which nobody
-        looked, or the guest did not run.
+        The share of time in which the latest recovery point met the RPO. Not known is the time in which it was not
+        monitored, or the VM was not running.
       </p>
       <div className="tw-inline">
         <SelectField says="Period" options={PERIODS} value={days} onChange={setDays} />
@@ -170,7 +165,7 @@ function Report({ vms }: { readonly vms: readonly ShownVm[] }): ReactNode {
         </Button>
       </div>
       <ColumnTable
-        says="Table of the report"
+        says="RPO table"
         columns={listReportColumns({ withNamespace: false, nowMs })}
         rows={rows.slice(0, ROWS_MAX)}
         renderName={({
@@ -186,7 +181,7 @@ function Report({ vms }: { readonly vms: readonly ShownVm[] }): ReactNode {
       />
       {rows.length > ROWS_MAX && (
         <p>
-          These are {ROWS_MAX} of {rows.length}, the late ones first. The file has all.
+          Showing {ROWS_MAX} of {rows.length}, RPO violations first. The CSV file has all rows.
         </p>
       )}
     </section>

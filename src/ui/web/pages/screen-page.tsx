@@ -1,4 +1,4 @@
-/** The guest's screen. After a failover it goes on by itself on the other node. */
+/** The VM's VNC console. After a failover it reconnects to the other node automatically. */
 // @ts-expect-error: the package has no types; what is used of it is below.
 import rfb from "@novnc/novnc";
 import { type SyntheticEvent, type ReactNode, useCallback, useRef, useState } from "react";
@@ -13,7 +13,7 @@ import { type MachineAddress } from "../route.ts";
 type Screen = {
   scaleViewport: boolean;
   focus(): void;
-  /** Without `isDown` the key is pressed and let go. */
+  /** Without `isDown` the key is pressed and released. */
   sendKey(keysym: number, code: string | null, isDown?: boolean): void;
   disconnect(): void;
 };
@@ -21,7 +21,7 @@ type ScreenOptions = { readonly shared: boolean };
 const Rfb = rfb as new (target: HTMLElement, channel: WebSocket, options: ScreenOptions) => Screen;
 
 export function ScreenPage({ namespace, name }: MachineAddress): ReactNode {
-  useTitle(`Screen of ${name}`);
+  useTitle(`VNC console of ${name}`);
   const place = useRef<HTMLDivElement>(null);
   const screen = useRef<Screen | undefined>(undefined);
   const attach: AttachStream = useCallback((socket) => {
@@ -45,11 +45,11 @@ export function ScreenPage({ namespace, name }: MachineAddress): ReactNode {
     };
   }, []);
   const [state, connect] = useGuestStream({ stream: "screen", namespace, name }, attach);
-  const refused = state.phase === "open" ? undefined : "The screen is not connected.";
+  const refused = state.phase === "open" ? undefined : "The VNC console is not connected.";
   const enter = (): void => screen.current?.focus();
   return (
     <>
-      <StreamHead title={`Screen of ${name}`} namespace={namespace} name={name} state={state} onConnect={connect}>
+      <StreamHead title={`VNC console of ${name}`} namespace={namespace} name={name} state={state} onConnect={connect}>
         <Button onPress={() => void place.current?.requestFullscreen().then(enter)}>Full screen</Button>
       </StreamHead>
       <GuestFrame place={place} refused={refused} onEnter={enter} onBlur={letKeysGo} />
@@ -77,7 +77,7 @@ export function ScreenPage({ namespace, name }: MachineAddress): ReactNode {
   );
 }
 
-/** noVNC lets go of the keys that are down only when the window loses the focus. The Ctrl of Ctrl+] would stay down in the guest. */
+/** noVNC releases pressed keys only when the window loses the focus. The Ctrl of Ctrl+] would stay down in the guest. */
 function letKeysGo(): void {
   dispatchEvent(new Event("blur"));
 }
@@ -105,7 +105,7 @@ function typeText(screen: Screen | undefined, text: string): void {
 
 type TextFormProps = { readonly refused: string | undefined; readonly onType: (text: string) => void };
 
-/** A form that types text which cannot be pasted into a screen, such as a long password. */
+/** A form that types text which cannot be pasted into a VNC console, such as a long password. */
 function TextForm({ refused, onType }: TextFormProps): ReactNode {
   const [text, setText] = useState("");
   const send = (event: SyntheticEvent): void => {

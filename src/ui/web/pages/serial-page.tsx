@@ -1,4 +1,4 @@
-/** The guest's first serial line, in a terminal. It stays open when the guest changes sides. */
+/** The VM's first serial port, in a terminal. It stays open across a failover or switchover. */
 import { FitAddon } from "@xterm/addon-fit";
 import { Terminal } from "@xterm/xterm";
 import "@xterm/xterm/css/xterm.css";
@@ -12,8 +12,8 @@ import { type MachineAddress } from "../route.ts";
 stampStyles();
 
 /**
- * The terminal makes style elements and knows of no nonce, without which the page's policy refuses them. The nonce has to be there
- * before the element is in the page: one that was refused stays without rules.
+ * The terminal creates style elements without a nonce, which the Content Security Policy would block. The nonce must be
+ * set before the element is inserted: a blocked element never gets its rules.
  */
 /* eslint-disable @typescript-eslint/no-deprecated, @typescript-eslint/no-unnecessary-type-assertion -- all forms of createElement */
 function stampStyles(): void {
@@ -31,7 +31,7 @@ function stampStyles(): void {
 /* eslint-enable @typescript-eslint/no-deprecated, @typescript-eslint/no-unnecessary-type-assertion */
 
 export function SerialPage({ namespace, name }: MachineAddress): ReactNode {
-  useTitle(`Serial line of ${name}`);
+  useTitle(`Serial console of ${name}`);
   const place = useRef<HTMLDivElement>(null);
   const terminal = useRef<Terminal | undefined>(undefined);
   useEffect(() => {
@@ -42,7 +42,7 @@ export function SerialPage({ namespace, name }: MachineAddress): ReactNode {
     const fit = new FitAddon();
     opened.loadAddon(fit);
     opened.open(place.current);
-    opened.textarea?.setAttribute("tabindex", "-1"); // The terminal would keep a user who only tabs through the page.
+    opened.textarea?.setAttribute("tabindex", "-1"); // Otherwise the terminal would trap a user who tabs through the page.
     terminal.current = opened;
     const observer = new ResizeObserver(() => {
       fit.fit();
@@ -56,7 +56,7 @@ export function SerialPage({ namespace, name }: MachineAddress): ReactNode {
   }, []);
   const attach: AttachStream = useCallback((socket) => {
     socket.addEventListener("message", ({ data }: MessageEvent<ArrayBuffer | string>) => {
-      // Text is a sentence for the person, and no output of the guest.
+      // A text frame is a status message for the user, not guest output.
       terminal.current?.write(typeof data === "string" ? `\r\n[${data}]\r\n` : new Uint8Array(data));
     });
     const typing = terminal.current?.onData((text) => {
@@ -72,7 +72,7 @@ export function SerialPage({ namespace, name }: MachineAddress): ReactNode {
   return (
     <>
       <StreamHead
-        title={`Serial line of ${name}`}
+        title={`Serial console of ${name}`}
         namespace={namespace}
         name={name}
         state={state}
@@ -80,7 +80,7 @@ export function SerialPage({ namespace, name }: MachineAddress): ReactNode {
       />
       <GuestFrame
         place={place}
-        refused={state.phase === "open" ? undefined : "The serial line is not connected."}
+        refused={state.phase === "open" ? undefined : "The serial console is not connected."}
         onEnter={() => terminal.current?.focus()}
       />
     </>

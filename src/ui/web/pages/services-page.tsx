@@ -1,4 +1,4 @@
-/** How the services of all guests answer, and what depends on what: `kubectl twinrun slow`. */
+/** Services page: the response times and dependencies of all VMs' services, like `kubectl twinrun slow`. */
 import { type ReactNode, useMemo, useState } from "react";
 import { splitMap } from "../../core/map-layout.ts";
 import { buildServiceMap, listMapRows, type ServiceMap } from "../../core/service-map.ts";
@@ -14,7 +14,7 @@ import { classOfFeeds, PageHead, sayIfLive } from "../components/page-head.tsx";
 import { ServiceDrawing } from "../components/service-drawing.tsx";
 import { StateMark } from "../components/state-mark.tsx";
 
-/** Thousands of rows would make every change of one machine slow. The worst come first. */
+/** Thousands of rows would make every update of a VM slow. The worst come first. */
 const SHOWN_MAX = { sentences: 8, drawings: 12, rows: 100 } as const;
 
 export function ServicesPage(): ReactNode {
@@ -47,9 +47,9 @@ export function ServicesPage(): ReactNode {
       {map.size > 0 && <MapSection map={map} parts={cut(parts, SHOWN_MAX.drawings)} />}
       {services.length > 0 && (
         <section className="tw-section" aria-labelledby="probed">
-          <h2 id="probed">Machines with probes</h2>
+          <h2 id="probed">VMs with probes</h2>
           <ColumnTable
-            says="The worst probe of each machine"
+            says="The worst probe of each VM"
             columns={listServiceColumns(false)}
             rows={cut(services, SHOWN_MAX.rows)}
             renderName={(service) => (
@@ -89,8 +89,8 @@ function MapSection({ map, parts }: { readonly map: ServiceMap; readonly parts: 
     <section className="tw-section" aria-labelledby="map">
       <h2 id="map">Service map</h2>
       <p className="tw-aside">
-        An arrow leads to what a machine depends on, and says how soon that answers. It is bold if that is slow, fails
-        or is missing, and dashed if that is not measured.
+        An arrow points from a VM to a dependency and shows its response time. It is bold if the dependency is slow,
+        failing or missing, and dashed if it is not measured.
       </p>
       <div className="tw-maps">
         {parts.map((part) => (

@@ -6,7 +6,7 @@ import { signIn } from "../api-client.ts";
 type SignInPageProps = {
   readonly clusters: ConsoleClusters;
   readonly cluster: string;
-  /** Something that was refused before. */
+  /** The error of an earlier sign-in attempt. */
   readonly trouble: string;
   readonly onSignedIn: () => void;
 };
@@ -55,7 +55,7 @@ function ProviderButton({ cluster, provider }: { readonly cluster: string; reado
   };
   return (
     <>
-      <p>You can do here what you may do in {cluster}, and nothing else.</p>
+      <p>The console uses your own permissions in {cluster}.</p>
       <button type="button" className="pf-v6-c-button pf-m-primary" onClick={begin}>
         <span className="pf-v6-c-button__text">Sign in at {provider}</span>
       </button>
@@ -64,7 +64,7 @@ function ProviderButton({ cluster, provider }: { readonly cluster: string; reado
   );
 }
 
-/** A user may have rights in another cluster only, or this one may be the cluster that is down. */
+/** A user may have permissions in another cluster only, or this one may be the cluster that is down. */
 function OtherClusters({ names }: { readonly names: readonly string[] }): ReactNode {
   return names.map((name) => (
     <p key={name}>
@@ -91,8 +91,8 @@ function TokenForm({ cluster, isSecond, onSignedIn }: TokenFormProps): ReactNode
   return (
     <form onSubmit={send}>
       <p>
-        {isSecond ? "Or sign" : "Sign"} in to {cluster} with a token that its API server knows. You can do here what the
-        token may do, and nothing else.
+        {isSecond ? "Or sign" : "Sign"} in to {cluster} with a token that its API server accepts. The console uses only
+        the permissions of that token.
       </p>
       <label className="tw-field">
         <span>Token</span>

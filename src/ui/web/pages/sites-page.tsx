@@ -1,4 +1,4 @@
-/** The pairs of sites that guests are spread over, and the quorums that decide which side may run a guest. */
+/** Sites page: the SplitSitePairs that VMs span, and the quorums that decide which replica may run a VM. */
 import { type ReactNode } from "react";
 import { sortWorstFirst, type Summarized, summarizeSites } from "../../core/condition-summary.ts";
 import { encodeManifest } from "../../core/manifests.ts";
@@ -31,10 +31,10 @@ export function SitesPage(): ReactNode {
 
 function sayPairs(pairs: readonly Summarized<ShownSites>[]): string {
   if (pairs.length === 0) {
-    return "No sites are named. A SplitSitePair puts the two sides of a guest into two buildings, so that it survives the loss of one.";
+    return "No sites are defined. A SplitSitePair places a VM's two replicas in two buildings, so that it survives the loss of one.";
   }
   const wrong = pairs.filter(({ summary }) => summary.tone !== "good").map(({ object }) => object.metadata.name);
-  return wrong.length === 0 ? "All sites are ready." : `Not as it should be: ${wrong.join(", ")}.`;
+  return wrong.length === 0 ? "All sites are ready." : `Not healthy: ${wrong.join(", ")}.`;
 }
 
 function SitePair({ object, summary }: Summarized<ShownSites>): ReactNode {
@@ -47,7 +47,7 @@ function SitePair({ object, summary }: Summarized<ShownSites>): ReactNode {
       <div className="tw-pair tw-pair--sites">
         <Site pair={object} site={first} />
         <div className="tw-between">
-          {links.length === 0 && <p>No guest uses a link</p>}
+          {links.length === 0 && <p>No VM uses a link</p>}
           <ul className="tw-links">
             {links.map((link) => (
               <LinkLine
@@ -62,7 +62,7 @@ function SitePair({ object, summary }: Summarized<ShownSites>): ReactNode {
       </div>
       <dl className="tw-figures">
         <RoundTrip pair={object} />
-        <Figure says="Guests" value={String(guestsCount)} note="with one side in each site" />
+        <Figure says="VMs" value={String(guestsCount)} note="with one replica in each site" />
       </dl>
       <FoldedManifest says={`YAML of ${name}`} objects={[encodeManifest(object)]} />
     </section>
@@ -95,13 +95,13 @@ function Site({ pair, site }: SiteProps): ReactNode {
       <p>Site</p>
       <p className="tw-side__node">{site?.name}</p>
       <p className="tw-side__fact">
-        {fitNodesCount} of {nodesCount} nodes can take a guest
+        {fitNodesCount} of {nodesCount} nodes can host a VM
       </p>
       {quorums.map(({ seat, reachable, latencyMs, guestsCount }) => (
         <p key={seat} className={reachable ? "tw-side__fact" : "tw-side__fact tw-warning"}>
           {reachable ? "reaches" : "does not reach"} the {seat} quorum
           {reachable && latencyMs !== undefined && ` in\u00a0${round(latencyMs)}\u00a0ms`}
-          {guestsCount > 0 && "; it is in force"}
+          {guestsCount > 0 && "; it is active"}
         </p>
       ))}
     </div>
@@ -115,8 +115,8 @@ function Quorums(): ReactNode {
     <section className="tw-section" aria-labelledby="quorums">
       <h2 id="quorums">Quorum</h2>
       <p>
-        It decides which side may run a guest. Without it guests run on, and nothing can take over.
-        {feed.phase === "live" && uses.length === 0 && " No guest that runs says whether it reaches one."}
+        It decides which replica may run a VM. Without it VMs keep running, but cannot fail over.
+        {feed.phase === "live" && uses.length === 0 && " No running VM reports whether it can reach one."}
       </p>
       {feed.phase === "refused" && <FeedNotice feed={feed} kind="ProtectedVM" />}
       <ul className="tw-tasks">
@@ -138,9 +138,9 @@ function Quorum({ addresses, isAlternate, guestsCount, cutOff }: QuorumUse): Rea
         <b>{addresses === "" ? "The quorum of the installation" : addresses}</b>
       </p>
       <p>
-        {isAlternate && "The alternate, which stands in for the preferred one. "}
-        Reached by {guestsCount - cutOff.length} of the {guestsCount} guests that it decides for.
-        {cutOff.length > 0 && " No failover now:"}
+        {isAlternate && "The alternate quorum, active in place of the preferred one. "}
+        Reached by {guestsCount - cutOff.length} of the {guestsCount} VMs that use it.
+        {cutOff.length > 0 && " Failover is blocked for:"}
         {cutOff.slice(0, SHOWN_MAX).map(({ metadata: { name, namespace = "" } }) => (
           <span key={`${namespace}/${name}`}>
             {" "}

@@ -1,10 +1,10 @@
-// Before the first paint, so that a dark room stays dark. It is a file of its own because the pages' policy allows no script in them.
+// Applies the theme before the first paint, to avoid a white flash. A separate file, because the CSP forbids inline scripts.
 (function () {
   let chosen = null;
   try {
     chosen = localStorage.getItem("twinrun-theme");
   } catch {
-    // A browser may keep nothing; then its own setting counts.
+    // Storage may be disabled; the browser's preference then applies.
   }
   const isDark = chosen === "dark" || (chosen !== "light" && matchMedia("(prefers-color-scheme: dark)").matches);
   document.documentElement.classList.toggle("pf-v6-theme-dark", isDark);

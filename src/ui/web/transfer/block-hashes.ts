@@ -1,4 +1,4 @@
-/** The hashes by which a page and a volume find the blocks in which they differ. */
+/** Block hashes, used to find the blocks that differ between the page and a volume. */
 import { type BlockQuestion } from "../../api/transfer-protocol.ts";
 import { joinBytes } from "../../../lib/join-bytes.ts";
 import { VOLUME_BLOCK_BYTES } from "../../../transfer/core/volume-frames.ts";
@@ -15,7 +15,7 @@ export function hashZeros(bytes: number): Promise<Uint8Array> {
   return hash;
 }
 
-/** The answer to a question for hashes. `findHash` gives undefined for a block of zeros. */
+/** Builds the response to a hash request. `findHash` returns undefined for a block of zeros. */
 export async function answerHashes(
   { offset, count, diskBytes }: BlockQuestion & { readonly tag: "hash" },
   findHash: (at: number, bytes: number) => Promise<Uint8Array | undefined>,

@@ -1,6 +1,6 @@
 /**
- * What outlasts a tab, in the browser's IndexedDB: a note of each transfer that is not finished, and the blocks of exports. Signing
- * out removes all of it, and a note that is a week old goes with its blocks.
+ * Persistent transfer state in IndexedDB: a record of each unfinished transfer, and the blocks of exports. Signing out
+ * deletes everything, and a record expires with its blocks after a week. The records are in the object store "notes".
  */
 import { TRANSFER_STORE } from "../../api/console-protocol.ts";
 import { type ImagePiece } from "../../../transfer/files/image-writing.ts";
@@ -9,7 +9,7 @@ export type TransferNote = {
   readonly id: string;
   readonly tag: "import" | "export";
   readonly cluster: string;
-  /** What is transferred, for the user. */
+  /** A description of the transfer, for the user. */
   readonly says: string;
   readonly atMs: number;
   /** The fields of an import as they were filled in. The template is not among them, because it may hold secrets. */
@@ -18,7 +18,7 @@ export type TransferNote = {
 };
 
 export type StoredBlock = ImagePiece & { readonly hash: Uint8Array };
-/** The id of the note, the disk, and the place of the block in the disk. */
+/** The record's id, the disk, and the block's offset. */
 type BlockKey = [string, string, number];
 
 const KEPT_MS = 7 * 24 * 60 * 60_000;
@@ -30,7 +30,9 @@ export class BrowserStore {
     this.#database = database;
   }
 
-  /** Once the store is removed, every call of `work` fails, so no file is made of a part of its blocks. */
+  /**
+   * Once the database is deleted, every operation in `work` fails, so no file is built from an incomplete set of blocks.
+   */
   static async use<Result>(work: (store: BrowserStore) => Promise<Result>): Promise<Result> {
     const opening = indexedDB.open(TRANSFER_STORE, 1);
     const database = await new Promise<IDBDatabase>((resolve, reject) => {
@@ -66,7 +68,7 @@ export class BrowserStore {
     await this.#ask("notes", "readwrite", (store) => store.put(note));
   }
 
-  /** Removes a note and its blocks. Returns false, and removes nothing, while a tab works with them. */
+  /** Removes a record and its blocks. Returns false, and removes nothing, while a tab works with them. */
   discard(id: string): Promise<boolean> {
     return navigator.locks.request(lockOf(id), { ifAvailable: true }, async (lock) => {
       if (lock !== null) {
@@ -81,14 +83,14 @@ export class BrowserStore {
     return (await this.#ask("blocks", "readonly", (store) => store.get(key))) as StoredBlock | undefined;
   }
 
-  /** Without a block, the one that is there is removed. */
+  /** Deletes the stored block if `block` is undefined. */
   async putBlock(key: BlockKey, block: StoredBlock | undefined): Promise<void> {
     await this.#ask("blocks", "readwrite", (store) =>
       block === undefined ? store.delete(key) : store.put(block, key),
     );
   }
 
-  /** The blocks that begin before `end`, in rising order. Their content stays on the browser's disk. */
+  /** The blocks that begin before `end`, in ascending order. Their content stays on the browser's disk. */
   async listBlocks([id, disk, end]: BlockKey): Promise<readonly StoredBlock[]> {
     const range = IDBKeyRange.bound([id, disk, -1], [id, disk, end], false, true);
     return (await this.#ask("blocks", "readonly", (store) => store.getAll(range))) as readonly StoredBlock[];
@@ -119,7 +121,7 @@ const lockOf = (id: string): string => `twinrun-transfer ${id}`;
 export function workAlone<Result>(id: string, work: () => Promise<Result>): Promise<Result> {
   return navigator.locks.request(lockOf(id), { ifAvailable: true }, (lock) => {
     if (lock === null) {
-      throw new Error("another tab of this browser is at the same transfer: stop it there, or let it finish");
+      throw new Error("another tab of this browser is running the same transfer: stop it there, or let it finish");
     }
     return work();
   });
@@ -128,8 +130,9 @@ export function workAlone<Result>(id: string, work: () => Promise<Result>): Prom
 function explainStore(cause: DOMException | null): Error {
   const what =
     cause?.name === "QuotaExceededError"
-      ? "has no room for more"
+      ? "is out of storage space"
       : `cannot store it (${cause?.message ?? "no reason given"})`;
-  const remedy = "make room on this computer, use a window that is not private, or use `kubectl twinrun export`";
+  const remedy =
+    "free up disk space on this computer, use a window that is not private, or use `kubectl twinrun export`";
   return new Error(`the browser ${what}: ${remedy}`, { cause });
 }

@@ -1,4 +1,4 @@
-/** The files that a user has given to the page, looked at as the command line looks at them. Only the browser opens them. */
+/** The files that the user selected, inspected in the same way as by the CLI. Only the browser opens them. */
 import { type FileSource, type FoundFile } from "../../../transfer/files/file-source.ts";
 import { ImageDisk } from "../../../transfer/files/image-disk.ts";
 import { explainFailure, type ImageSource, type Looking, searchImages } from "../../../transfer/files/image-search.ts";
@@ -9,11 +9,11 @@ import { RunningSha } from "../../../lib/running-sha.ts";
 
 export type ChosenImages = ImageSource & {
   readonly files: FileSource;
-  /** It is one file, and that is the image of a CD or DVD. */
+  /** True for a single file that is a CD or DVD image. */
   readonly isIso: boolean;
 };
 
-/** The quick look. Throws a Failure that names the file. */
+/** Inspects the files without reading all of their content. Throws a Failure that names the file. */
 export async function lookAtFiles(chosen: readonly File[], looking: Looking): Promise<ChosenImages> {
   const files = openChosen(chosen);
   const names = chosen.map(({ name }) => name);

@@ -1,4 +1,4 @@
-/** Exports the disks of a machine to a file on the user's computer. */
+/** Page that exports a VM's disks to a local file. */
 import { type ReactNode, type SyntheticEvent, useEffect, useState } from "react";
 import { type ExportRequest, type ExportResult } from "../../api/transfer-protocol.ts";
 import { writeBytes } from "../../../transfer/core/image-limits.ts";
@@ -18,7 +18,7 @@ import { discardNote, UnfinishedList } from "./unfinished-list.tsx";
 type Exported = { readonly namespace: string; readonly name: string };
 
 const FORMS = [
-  ["ova", "OVA", "The machine with all its disks, for vSphere, VirtualBox or another Twinrun."],
+  ["ova", "OVA", "The VM with all its disks, for vSphere, VirtualBox or another Twinrun."],
   ["qcow2", "qcow2", "One disk, for KubeVirt, Proxmox or OpenStack."],
   ["vmdk", "VMDK", "One disk, compressed, for VMware."],
   ["raw", "raw", "One disk byte by byte. The file is as large as the disk."],
@@ -33,7 +33,7 @@ export function ExportPage({ namespace, name }: Exported): ReactNode {
   };
   return (
     <>
-      <nav aria-label="Where this is" className="tw-crumbs">
+      <nav aria-label="Breadcrumb" className="tw-crumbs">
         <PageLink to={{ tag: "machines" }}>Virtual machines</PageLink> <span aria-hidden="true">›</span> {namespace}{" "}
         <span aria-hidden="true">›</span> <PageLink to={{ tag: "machine", namespace, name }}>{name}</PageLink>
       </nav>
@@ -42,8 +42,8 @@ export function ExportPage({ namespace, name }: Exported): ReactNode {
           <h1>Export {name}</h1>
           <p className="tw-head__sentence">
             {run?.isBusy === true
-              ? "Keep this tab open; you can look at other pages in it meanwhile."
-              : "Its disks are copied into this browser, and then you save the file. It goes on after a break."}
+              ? "Keep this tab open; you can use other console pages in it."
+              : "Its disks are copied into this browser, and then you save the file. An interrupted export can be resumed."}
           </p>
         </div>
       </header>
@@ -55,7 +55,7 @@ export function ExportPage({ namespace, name }: Exported): ReactNode {
       ) : (
         <>
           <PauseNotice run={run} />
-          <RunSteps run={run} steps={["Copy the disks", "Make the file", "Save it"]} onBack={forget}>
+          <RunSteps run={run} steps={["Copy the disks", "Build the file", "Save it"]} onBack={forget}>
             {run.state.result !== undefined && <SaveStep job={run.wish} file={run.state.result} onEnd={forget} />}
           </RunSteps>
         </>
@@ -72,8 +72,8 @@ function PauseNotice({ run: { state, wish } }: { readonly run: ExportRun }): Rea
   return state.phase === "running" ? (
     <NoticeBox tone="warning" title={`${name} is paused while its disk is compared for the last time.`} />
   ) : (
-    <NoticeBox tone="warning" title={`${name} was paused when the export broke off.`}>
-      <p>The console lets it go on. If the console could not, going on with the export does.</p>
+    <NoticeBox tone="warning" title={`${name} was paused when the export was interrupted.`}>
+      <p>The console resumes the VM. If that fails, resume the export to unpause it.</p>
     </NoticeBox>
   );
 }
@@ -93,7 +93,7 @@ function ExportForm({
       setValues({ ...values, [field]: value });
     },
   };
-  /** The fields with which the cluster is asked. A new object asks again. */
+  /** The fields for the check request. A new object triggers another check. */
   const [asked, setAsked] = useState<ExportRequest["texts"]>({});
   const [{ result, trouble }, setOffer] = useState<Offer>({});
   const [isAsking, setAsking] = useState(false);
@@ -188,11 +188,11 @@ function OfferNotice({ name, result, trouble }: OfferNoticeProps): ReactNode {
     return <NoticeBox tone="danger" title={toPageSentence(trouble)} />;
   }
   if (result === undefined) {
-    return <NoticeBox tone="info" title="Asking the cluster where its disks are." />;
+    return <NoticeBox tone="info" title="Locating the VM's disks." />;
   }
   return result.question === undefined ? null : (
-    <NoticeBox tone="warning" title={`${name} runs, so it is paused for the last part of the copy.`}>
-      <p>For a disk as the guest leaves it, shut the guest down from inside first.</p>
+    <NoticeBox tone="warning" title={`${name} is running, so it is paused for the last part of the copy.`}>
+      <p>For a cleanly unmounted disk, shut down the guest OS first.</p>
     </NoticeBox>
   );
 }
@@ -235,7 +235,7 @@ function SaveStep({ job: { id, fileName }, file, onEnd }: SaveStepProps): ReactN
   return (
     <>
       <p>
-        {fileName} is ready and has {writeBytes(file.size)}. Once you have saved it, this browser keeps no copy.
+        {fileName} is ready ({writeBytes(file.size)}). Once you have saved it, this browser keeps no copy.
       </p>
       <div className="tw-head__do">
         <a

@@ -1,4 +1,4 @@
-/** What the page does for an export: it keeps the blocks that the server gives it, and makes the file of them. */
+/** Browser side of an export: stores the blocks that the server sends, and builds the file from them. */
 import { type BlockQuestion, type ExportRequest, type ExportResult } from "../../api/transfer-protocol.ts";
 import { assembleImage, encodePiece, joinBlobs } from "../../../transfer/files/image-writing.ts";
 import { type ImageFormat } from "../../../transfer/core/image-header.ts";
@@ -20,7 +20,7 @@ export type ExportRun = TransferRun<ExportJob, Blob>;
 
 const PART_BYTES = 4 * 2 ** 20;
 
-/** Step 0 copies the disks, and step 1 makes the file. */
+/** Step 0 copies the disks, and step 1 builds the file. */
 export function prepareExport(request: ExportRequest, form: FileForm, fileName: string): ExportRun {
   const { cluster, namespace, name } = request;
   const id = JSON.stringify(["export", cluster, namespace, name, fileName]);

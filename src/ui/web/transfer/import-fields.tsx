@@ -9,16 +9,12 @@ import { FileField, type FilledForm, PodFields, TransferRadios, TransferField } 
 import { LEVEL_WORDS } from "../../core/guest-changes.ts";
 
 const MAKES = [
-  ["machine", "a protected machine", "Each disk becomes a volume, and the machine boots from the first."],
-  ["volume", "only a volume", "For an ISO, or a disk that a machine gets later."],
+  ["machine", "a protected VM", "Each disk becomes a volume, and the VM boots from the first."],
+  ["volume", "only a volume", "For an ISO, or a disk to attach to a VM later."],
 ] as const;
 
 const MODES = [
-  [
-    "FaultTolerant",
-    "keeps running",
-    "Clients notice nothing. Its answers wait for the other node, some milliseconds each.",
-  ],
+  ["FaultTolerant", "keeps running", "Clients notice nothing. Each response waits a few milliseconds for the standby."],
   ["HighAvailability", "starts again", LEVEL_WORDS.HighAvailability.means],
 ] as const;
 
@@ -38,7 +34,7 @@ export function MainFields({ form, images: { disks, machine }, nodes }: MainFiel
         ))}
       </ul>
       {machine === undefined && disks.length === 1 && (
-        <TransferRadios form={form} name="makes" legend="It becomes" options={MAKES} />
+        <TransferRadios form={form} name="makes" legend="Import as" options={MAKES} />
       )}
       <div className="tw-form__pair">
         <TransferField form={form} name="name" otherwise={machine?.name} />
@@ -51,7 +47,7 @@ export function MainFields({ form, images: { disks, machine }, nodes }: MainFiel
           label="Node"
           offers={nodes}
           otherwise="any"
-          hint="A local volume can be used only on the node for which it is made."
+          hint="A local volume can be used only on the node for which it is created."
         />
       ) : (
         <MachineFields form={form} machine={machine} nodes={nodes} />
@@ -80,11 +76,11 @@ function MachineFields({ form, machine, nodes }: MachineFieldsProps): ReactNode 
         form={form}
         name="network"
         otherwise={cards === "" ? "pod" : undefined}
-        hint={`${cards}For each card a NetworkAttachmentDefinition, or pod, with commas between them.`}
+        hint={`${cards}A comma-separated list with a NetworkAttachmentDefinition, or pod, for each NIC.`}
       />
       <div className="tw-form__pair">
-        <TransferField form={form} name="first" label="Runs on" offers={nodes} />
-        <TransferField form={form} name="second" label="Has its copy on" offers={nodes} />
+        <TransferField form={form} name="first" label="Primary node" offers={nodes} />
+        <TransferField form={form} name="second" label="Standby node" offers={nodes} />
       </div>
       <TransferRadios form={form} name="mode" legend="When its node fails, it" options={MODES} />
     </>
@@ -94,13 +90,13 @@ function MachineFields({ form, machine, nodes }: MachineFieldsProps): ReactNode 
 type MoreFieldsProps = { readonly form: FilledForm; readonly onTemplate: (file: File | undefined) => void };
 
 export function MoreFields({ form, onTemplate }: MoreFieldsProps): ReactNode {
-  const ofFile = "as the files say";
+  const ofFile = "detected from the files";
   return (
     <details className="tw-transfer__more">
       <summary>More settings</summary>
       <div className="tw-form__pair">
         <TransferField form={form} name="storage-class" otherwise="the cluster's default" />
-        <TransferField form={form} name="size" otherwise="that of its disk" />
+        <TransferField form={form} name="size" otherwise="the disk's size" />
         <TransferField form={form} name="format" otherwise={ofFile} choices={IMAGE_FORMATS} />
         <TransferField form={form} name="max-size" otherwise="2Ti" />
       </div>
@@ -113,7 +109,7 @@ export function MoreFields({ form, onTemplate }: MoreFieldsProps): ReactNode {
         </div>
         <FileField
           label={FIELD_LABELS.template}
-          hint="The manifest of a ProtectedVM to add the disks to. Fields that you fill in win over it."
+          hint="The manifest of a ProtectedVM to add the disks to. Fields that you fill in override it."
           onChoose={([file]) => {
             onTemplate(file);
           }}
@@ -130,7 +126,7 @@ export function MoreFields({ form, onTemplate }: MoreFieldsProps): ReactNode {
         />
         <span>
           <b>{FIELD_LABELS.overwrite}</b>. Volumes that an earlier import of these files has filled are written again,
-          and lose what their guest wrote.
+          and lose what their VM wrote.
         </span>
       </label>
     </details>

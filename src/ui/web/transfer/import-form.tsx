@@ -1,4 +1,4 @@
-/** The form of an import. The files are looked at as soon as they are chosen, and the cluster is asked before anything is copied. */
+/** Import form. Files are inspected as soon as they are chosen, and a dry run precedes the copy. */
 import { type ReactNode, type SyntheticEvent, useEffect, useState } from "react";
 import { stringify } from "yaml";
 import { type ImportRequest, type ImportResult } from "../../api/transfer-protocol.ts";
@@ -24,7 +24,7 @@ type Look = {
   readonly trouble?: string;
 };
 
-/** What is in the files, and how the form was filled in when an import of them began. */
+/** Inspects the files, and loads the form values of an earlier import of them. */
 function useLook(cluster: string, files: readonly File[], typed: FieldValues): Look {
   const [look, setLook] = useState<Look>({});
   const {
@@ -56,7 +56,7 @@ function useLook(cluster: string, files: readonly File[], typed: FieldValues): L
 
 type TemplateLook = { readonly template?: ImportTemplate; readonly trouble?: string };
 
-/** What stands in the fields before the user has typed. A template has a name and nodes of its own. */
+/** Returns the default field values. A template has its own name and nodes. */
 function suggestValues(
   { images }: Look,
   { template }: TemplateLook,
@@ -81,7 +81,7 @@ const suggestName = (fileName = ""): string =>
     .slice(0, 40)
     .replaceAll(/^-|-$/g, "");
 
-/** `asked` tells whether it is about the form as it is now. */
+/** `asked` identifies the form values that were checked. */
 type Check = {
   readonly asked: string;
   readonly request?: ImportRequest;
@@ -169,7 +169,7 @@ function describeJob(
   name: string,
 ): ImportJob {
   const says = `${images.ovfPackage?.path ?? images.disks.map((disk) => disk.name).join(", ")} as ${request.namespace}/${name}`;
-  // To overwrite has to be asked for each time.
+  // Overwriting must be requested each time.
   const fields = Object.fromEntries(
     Object.entries(values).flatMap(([field, value = ""]) => (field === "overwrite" ? [] : [[field, value]])),
   );
@@ -198,15 +198,15 @@ function CheckOutcome({ check }: { readonly check: Check | undefined }): ReactNo
   return (
     <>
       <Refusal says={trouble} />
-      {isAsking && <NoticeBox tone="info" title="Asking the cluster whether it would take this." />}
+      {isAsking && <NoticeBox tone="info" title="Running a dry run in the cluster." />}
       {result !== undefined && (
-        <NoticeBox tone="info" title="The cluster would take this. Nothing has been made yet.">
+        <NoticeBox tone="info" title="The dry run succeeded. Nothing has been created yet.">
           {result.notes.map((note) => (
             <p key={note}>{toPageSentence(note)}</p>
           ))}
           <details className="tw-transfer__made">
-            <summary>What is made</summary>
-            <pre className="tw-yaml" tabIndex={0} aria-label="What is made">
+            <summary>Objects to create</summary>
+            <pre className="tw-yaml" tabIndex={0} aria-label="Objects to create">
               {result.objects.map((object) => stringify(object)).join("---\n")}
             </pre>
           </details>

@@ -1,4 +1,4 @@
-/** Imports a machine from files of the user's computer, or an ISO into a volume. */
+/** Page that imports a VM from local files, or an ISO into a volume. */
 import { type ReactNode, useEffect, useState } from "react";
 import { type ImportResult } from "../../api/transfer-protocol.ts";
 import { messageOf } from "../../../lib/failure.ts";
@@ -14,7 +14,7 @@ import { useRun } from "./transfer-run.ts";
 import { discardNote, UnfinishedList } from "./unfinished-list.tsx";
 
 export function ImportPage(): ReactNode {
-  useTitle("Import a machine");
+  useTitle("Import a VM");
   const { cluster } = useConsole();
   const [run, setRun] = useRun<ImportJob, ImportResult>(`import ${cluster}`);
   const forget = (): void => {
@@ -22,16 +22,16 @@ export function ImportPage(): ReactNode {
   };
   return (
     <>
-      <nav aria-label="Where this is" className="tw-crumbs">
+      <nav aria-label="Breadcrumb" className="tw-crumbs">
         <PageLink to={{ tag: "machines" }}>Virtual machines</PageLink>
       </nav>
       <header className="tw-head">
         <div>
-          <h1>Import a machine</h1>
+          <h1>Import a VM</h1>
           <p className="tw-head__sentence tw-transfer__line">
             {run === undefined
-              ? "This browser reads the files, and the cluster gets their disks. It goes on after a break."
-              : `${run.wish.note.says}.${run.isBusy ? " Keep this tab open; you can look at other pages in it meanwhile." : ""}`}
+              ? "This browser reads the files and uploads their disks to the cluster. An interrupted import can be resumed."
+              : `${run.wish.note.says}.${run.isBusy ? " Keep this tab open; you can use other console pages in it." : ""}`}
           </p>
         </div>
       </header>
@@ -46,7 +46,7 @@ export function ImportPage(): ReactNode {
           {run.state.result !== undefined && <LastStep job={run.wish} result={run.state.result} onEnd={forget} />}
         </RunSteps>
       )}
-      {/* The form stays, so that going back to it finds its files and fields. */}
+      {/* The form stays mounted, so that going back to it preserves its files and fields. */}
       <div hidden={run !== undefined}>
         <ImportForm
           key={`${cluster} ${String(run?.state.phase === "done")}`}
@@ -87,13 +87,13 @@ function LastStep({ job, result: { name }, onEnd }: LastStepProps): ReactNode {
     <>
       <p>
         {isVolumeOnly
-          ? `The volume ${name} in namespace ${namespace} holds the image. A machine can have it as a CD or as a disk.`
-          : `The disks are there. Protecting ${name} starts it, and makes its copy on the second node.`}
+          ? `The volume ${name} in namespace ${namespace} holds the image. A VM can attach it as a CD or as a disk.`
+          : `The disks are imported. Protecting ${name} starts it, and creates its standby on the second node.`}
       </p>
       {trouble !== "" && <NoticeBox tone="danger" title={toPageSentence(trouble)} />}
       <div className="tw-head__do">
         {!isVolumeOnly && (
-          <Button look="primary" refused={isSending ? "It is being made." : undefined} onPress={() => void protect()}>
+          <Button look="primary" refused={isSending ? "In progress." : undefined} onPress={() => void protect()}>
             Protect {name}
           </Button>
         )}

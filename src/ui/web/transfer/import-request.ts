@@ -1,4 +1,4 @@
-/** Turns the form of an import into what the server is asked. */
+/** Builds the server request from the import form. */
 import { type ImportRequest } from "../../api/transfer-protocol.ts";
 import { findTemplate } from "../../../transfer/files/template-file.ts";
 import { type OvfMachine } from "../../../transfer/core/ovf.ts";
@@ -27,7 +27,7 @@ export type ImportDraft = {
   readonly template: ImportTemplate | undefined;
 };
 
-/** Throws UsageWrong for what is wrong in a way that the server could not name by its field. */
+/** Throws UsageWrong for errors that the server could not attribute to a field. */
 export function writeImportRequest({ cluster, values, images, template }: ImportDraft): ImportRequest {
   const {
     namespace = "",

@@ -1,4 +1,4 @@
-/** What the page does for an import: it checks the content of the files, and answers the server with the blocks of their disks. */
+/** Browser side of an import: verifies the files' content, and serves the blocks of their disks to the server. */
 import { type BlockQuestion, type ImportRequest, type ImportResult } from "../../api/transfer-protocol.ts";
 import { ImageDisk } from "../../../transfer/files/image-disk.ts";
 import { checkImages, describeDisk, explainFailure, type FoundDisk } from "../../../transfer/files/image-search.ts";
@@ -25,7 +25,7 @@ export function prepareImport(job: ImportJob): ImportRun {
       await checkContent(run, images, signal);
       run.change({ step: 1, line: "", share: undefined });
     }
-    // The note only saves typing after a closed tab, so a browser that stores nothing can import as well.
+    // The record only saves retyping after a closed tab, so a browser without storage can still import.
     await BrowserStore.use((store) => store.putNote(note)).catch(() => undefined);
     return run.copy(
       () => ({ ...request, step: "copy" }),
@@ -54,7 +54,7 @@ async function checkContent(run: ImportRun, images: ChosenImages, signal: AbortS
   }
 }
 
-/** Makes the ProtectedVM of an import whose disks are there. Throws a ServerRefusal. */
+/** Creates the ProtectedVM once the disks are imported. Throws a ServerRefusal. */
 export async function protectImport({ request, images }: ImportJob): Promise<void> {
   const disks = new DiskAnswers(images);
   await askUntilHeard(
@@ -63,14 +63,16 @@ export async function protectImport({ request, images }: ImportJob): Promise<voi
   );
 }
 
-/** The server asks for the hashes of 24 blocks, and then for those that differ, which need not be unpacked twice. */
+/**
+ * The server requests the hashes of 24 blocks, and then the blocks that differ. The cache avoids decompressing them twice.
+ */
 const BLOCKS_KEPT = 24;
 
 class DiskAnswers {
   readonly #images: ChosenImages;
   readonly #opened = new Map<string, ImageDisk>();
   readonly #blocks = new Map<string, Uint8Array>();
-  /** After a break the copy is compared from its start, and these spare reading the file again. */
+  /** After an interruption the disk is compared from the start. These hashes avoid rereading the file. */
   readonly #hashes = new Map<string, Uint8Array>();
 
   constructor(images: ChosenImages) {

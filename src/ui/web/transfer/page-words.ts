@@ -1,18 +1,18 @@
-/** The sentences of import and export are the command line's. On a page they name fields where they name flags there. */
+/** Adapts the CLI's import and export messages for the console, by replacing flags with field labels. */
 import { toSentence } from "../../core/protection-summary.ts";
 
 /** The label of the field that stands for each flag. */
 export const FIELD_LABELS = {
   name: "Name",
   memory: "Memory",
-  cpus: "Processors",
+  cpus: "CPUs",
   network: "Networks",
   firmware: "Firmware",
   "disk-bus": "Disk bus",
-  "nic-model": "Network card",
+  "nic-model": "NIC model",
   "storage-class": "Storage class",
-  size: "Least size of a volume",
-  "max-size": "Largest disk",
+  size: "Minimum volume size",
+  "max-size": "Maximum disk size",
   format: "Format",
   configuration: "Configuration",
   template: "Template",
@@ -23,8 +23,8 @@ export const FIELD_LABELS = {
 } as const;
 
 const PHRASES = [
-  ["--nodes A,B", "“Runs on” and “Has its copy on”"],
-  ["start the same command again, which", "press “Go on”, which"],
+  ["--nodes A,B", "“Primary node” and “Standby node”"],
+  ["start the same command again, which", "press “Resume”, which"],
   [", or say --live (help export says what that means)", ", or go back and export it while it runs"],
   ["export it with --live", "export it while it runs"],
   ["Should this program be killed meanwhile", "Should the console die meanwhile and this page be closed"],
@@ -42,7 +42,7 @@ export function toPageWords(message: string): string {
   });
 }
 
-/** A sentence that begins with the name of a file leaves the name as it is. */
+/** Formats a sentence, but does not capitalize a leading file name. */
 export function toPageSentence(message: string): string {
   const words = toPageWords(message);
   const sentence = toSentence(words);

@@ -1,4 +1,4 @@
-/** The steps of an import or export, how far the present one is, and what the user can do about it. */
+/** The steps of an import or export, with the current step's progress and controls. */
 import { type ReactNode, useEffect, useRef } from "react";
 import { type Tone } from "../../core/protection-summary.ts";
 import { Button } from "../components/button.tsx";
@@ -10,7 +10,7 @@ import "./transfer.css";
 
 type RunStepsProps<Wish, Result> = {
   readonly run: TransferRun<Wish, Result>;
-  /** The last step is the user's, once the run is done. */
+  /** The user performs the last step, once the run is done. */
   readonly steps: readonly string[];
   /** The content of the last step, once the run is done. */
   readonly children: ReactNode;
@@ -18,11 +18,11 @@ type RunStepsProps<Wish, Result> = {
 };
 
 const WORDS = {
-  running: "under way",
-  waiting: "waits",
+  running: "in progress",
+  waiting: "waiting",
   stopped: "stopped",
   failed: "failed",
-  done: "up to you",
+  done: "waiting for you",
 } as const;
 const TONES_OF_PHASES = {
   running: "mending",
@@ -36,7 +36,7 @@ export function RunSteps<Wish, Result>({ run, steps, children, onBack }: RunStep
   const { phase, step, said } = run.state;
   const present = phase === "done" ? steps.length - 1 : step;
   const list = useRef<HTMLOListElement>(null);
-  // The button that had the focus is gone when the form gives way to the steps, and again when they are done.
+  // The button that had the focus is gone when the steps replace the form, and again when they are done.
   useEffect(() => {
     const focused = document.activeElement;
     if (focused === document.body || focused?.checkVisibility() !== true) {
@@ -47,7 +47,7 @@ export function RunSteps<Wish, Result>({ run, steps, children, onBack }: RunStep
     if (index === present) {
       return [TONES_OF_PHASES[phase], WORDS[phase]];
     }
-    return index < present ? ["good", "done"] : ["off", "to come"];
+    return index < present ? ["good", "done"] : ["off", "pending"];
   };
   return (
     <div className="tw-transfer">
@@ -69,7 +69,7 @@ export function RunSteps<Wish, Result>({ run, steps, children, onBack }: RunStep
       </ol>
       {said.length > 0 && (
         <section className="tw-section" aria-labelledby="said">
-          <h2 id="said">What happened</h2>
+          <h2 id="said">Log</h2>
           <ol className="tw-transfer__said">
             {said.map((line, index) => (
               <li key={index}>{toPageWords(line)}</li>
@@ -89,7 +89,7 @@ function PresentStep<Wish, Result>({ run, says, onBack }: PresentStepProps<Wish,
     <>
       <div className={phase === "running" ? "" : "tw-old"}>
         <progress value={share ?? 0} aria-label={says} />
-        <p className="tw-transfer__line">{line === "" && phase === "running" ? "Beginning" : line}</p>
+        <p className="tw-transfer__line">{line === "" && phase === "running" ? "Starting" : line}</p>
       </div>
       <TroubleNotice state={run.state} />
       <div className="tw-head__do">
@@ -99,7 +99,7 @@ function PresentStep<Wish, Result>({ run, says, onBack }: PresentStepProps<Wish,
             run[run.isBusy ? "stop" : "start"]();
           }}
         >
-          {run.isBusy ? "Stop" : "Go on"}
+          {run.isBusy ? "Stop" : "Resume"}
         </Button>
         {!run.isBusy && (
           <Button look="link" onPress={onBack}>
@@ -119,16 +119,16 @@ function TroubleNotice({
   if (phase === "waiting") {
     return (
       <NoticeBox tone="warning" title={toPageSentence(trouble)}>
-        <p>What has arrived stays. This page tries again by itself.</p>
+        <p>Progress is saved. This page retries automatically.</p>
       </NoticeBox>
     );
   }
   if (phase === "failed") {
     return (
       <NoticeBox tone="danger" title={toPageSentence(trouble)}>
-        <p>What has arrived stays.{mustSignIn && " Sign in again in another tab, and go on here."}</p>
+        <p>Progress is saved.{mustSignIn && " Sign in again in another tab, then resume here."}</p>
       </NoticeBox>
     );
   }
-  return phase === "stopped" ? <NoticeBox tone="info" title="Stopped. What has arrived stays." /> : null;
+  return phase === "stopped" ? <NoticeBox tone="info" title="Stopped. Progress is saved." /> : null;
 }

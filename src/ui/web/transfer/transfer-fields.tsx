@@ -2,7 +2,7 @@
 import { type ReactNode, useId } from "react";
 import { FIELD_LABELS } from "./page-words.ts";
 
-/** What is filled in, by the names of the flags. An empty field is a flag that is not given. */
+/** The form values, keyed by CLI flag. An empty field is an omitted flag. */
 export type FieldValues = Readonly<Record<string, string | undefined>>;
 export type FilledForm = { readonly values: FieldValues; readonly change: (name: string, value: string) => void };
 
@@ -12,11 +12,11 @@ type TransferFieldProps = {
   /** The label of the field; by default the label that stands for its flag. */
   readonly label?: string;
   readonly hint?: string;
-  /** What counts if the field stays empty. */
+  /** Describes the default that applies if the field is empty. */
   readonly otherwise?: string | undefined;
-  /** The only values that there are. */
+  /** The allowed values. */
   readonly choices?: readonly string[];
-  /** Values that are offered while the user types. */
+  /** Autocomplete values. */
   readonly offers?: readonly string[];
 };
 

@@ -1,4 +1,4 @@
-/** An import or an export that is under way. It belongs to the tab, so it goes on while other pages are looked at. */
+/** A running import or export. It belongs to the tab, so it continues while the user visits other pages. */
 import { useCallback, useSyncExternalStore } from "react";
 import { type TransferNews, type TransferRequest } from "../../api/transfer-protocol.ts";
 import { messageOf } from "../../../lib/failure.ts";
@@ -6,17 +6,17 @@ import { ServerRefusal } from "../api-client.ts";
 import { askForTransfer, PassingTrouble, type TransferChannel } from "./transfer-socket.ts";
 
 export type TransferState<Result> = {
-  /** `waiting`: for the next attempt, which comes by itself. */
+  /** `waiting`: an automatic retry is pending. */
   readonly phase: "running" | "waiting" | "stopped" | "failed" | "done";
-  /** Which of the run's steps it is at, from 0. */
+  /** The index of the current step. */
   readonly step: number;
   readonly line: string;
-  /** How far the step is, from 0 to 1, where that is known. */
+  /** The step's progress from 0 to 1, if known. */
   readonly share: number | undefined;
   readonly said: readonly string[];
   readonly trouble: string;
   readonly mustSignIn: boolean;
-  /** The export has paused the guest, and it is not known to run again. */
+  /** The export has paused the guest, and its resume has not been confirmed. */
   readonly isPaused: boolean;
   readonly result: Result | undefined;
 };
@@ -51,7 +51,7 @@ export class TransferRun<Wish, Result> {
     return this.state.phase === "running" || this.state.phase === "waiting";
   }
 
-  /** Begins, or goes on after a stop or a failure. */
+  /** Starts the run, or resumes it after a stop or a failure. */
   start(): void {
     if (this.isBusy) {
       return;
@@ -85,7 +85,7 @@ export class TransferRun<Wish, Result> {
     }
   }
 
-  /** Has the server copy, and asks again for as long as the trouble is one that passes. */
+  /** Runs the copy on the server, and retries after transient errors. */
   async copy<Answer>(writeRequest: () => TransferRequest, answer: TransferChannel["answer"]): Promise<Answer> {
     const { signal } = this.#stopping;
     let failures = 0;
@@ -151,7 +151,7 @@ addEventListener("beforeunload", (event) => {
   }
 });
 
-/** The run of that name in this tab, and the way to begin another or to forget it. */
+/** Returns this tab's run of that name, and a function that starts a new run or clears it. */
 export function useRun<Wish, Result>(
   name: string,
 ): readonly [TransferRun<Wish, Result> | undefined, (run: TransferRun<Wish, Result> | undefined) => void] {

@@ -1,4 +1,4 @@
-/** The page's end of the conversation in src/ui/api/transfer-protocol.ts. */
+/** Browser side of the protocol in src/ui/api/transfer-protocol.ts. */
 import { BEAT_MS } from "../../api/console-protocol.ts";
 import {
   type BlockQuestion,
@@ -16,7 +16,7 @@ import { watchSilence } from "../stream-keepalive.ts";
 
 export type TransferChannel = {
   readonly signal: AbortSignal;
-  /** `content` is the block of a `write`. Questions come one at a time. */
+  /** `content` is the block of a `write`. Requests arrive one at a time. */
   readonly answer: (question: BlockQuestion, content: Uint8Array) => Promise<Uint8Array>;
   readonly onNews: (news: TransferNews) => void;
 };
@@ -38,7 +38,7 @@ export async function askForTransfer<Result>(
   const { promise, resolve, reject } = Promise.withResolvers<unknown>();
   let code = NEVER_OPEN;
   const breakOff = (): void => {
-    reject(new PassingTrouble({ code, says: "the connection to the console's server is broken" }));
+    reject(new PassingTrouble({ code, says: "lost the connection to the console server" }));
   };
   const stop = (): void => {
     reject(signal.reason);
@@ -70,8 +70,8 @@ export async function askForTransfer<Result>(
 }
 
 /**
- * A copy is more patient than a screen, because a new attempt has to compare the disk from its start. And by then the server has
- * given the silent socket up, has let a paused guest go on, and is not in the way of the new attempt.
+ * Longer than the VNC console's timeout, because a retry must compare the disk from the start. By then the server has
+ * also dropped the dead socket and resumed a paused guest, so it does not conflict with the retry.
  */
 const COPY_SILENCE_MS = 45_000;
 
@@ -92,10 +92,7 @@ const NEVER_OPEN = "NeverOpen";
 /** For some seconds after a node has died, connections still go to the replica that was on it. */
 const OPENINGS_MAX = 10;
 
-/**
- * Sends a short request that a user waits for, and repeats it only while no server has heard it. Throws as {@link
- * askForTransfer}.
- */
+/** Sends a short interactive request, and retries only while no server has received it. Throws like `askForTransfer`. */
 export async function askUntilHeard<Result>(request: TransferRequest, talk: TransferChannel): Promise<Result> {
   for (let missedCount = 0; ; missedCount += 1) {
     try {
@@ -120,7 +117,7 @@ export const askForCheck = <Result>(request: TransferRequest, signal: AbortSigna
 type Ending = { readonly resolve: (result: unknown) => void; readonly reject: (error: unknown) => void };
 
 class Conversation {
-  /** Resolves when no answer is being made. */
+  /** Resolves when no response is in progress. */
   answering: Promise<void> = Promise.resolve();
   readonly #socket: WebSocket;
   readonly #talk: TransferChannel;
@@ -135,7 +132,7 @@ class Conversation {
   }
 
   take(data: string | ArrayBuffer): void {
-    // On a slow line the server's pings wait behind blocks. A timer would not do, because browsers slow those of hidden tabs down.
+    // On a slow link the server's pings queue behind blocks. A timer would not work: browsers throttle timers in hidden tabs.
     if (performance.now() - this.#sentAtMs > 5 * BEAT_MS) {
       this.#send({ tag: "beat" });
     }

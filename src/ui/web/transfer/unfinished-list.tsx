@@ -1,4 +1,4 @@
-/** The transfers that a tab of this browser has begun and not finished. */
+/** The list of transfers that this browser has started and not finished. */
 import { type ReactNode, useEffect, useState } from "react";
 import { writeAge } from "../../../lib/age.ts";
 import { useConsole, useNow } from "../live.tsx";
@@ -6,7 +6,7 @@ import { Button } from "../components/button.tsx";
 import { NoticeBox } from "../components/notice-box.tsx";
 import { BrowserStore, type TransferNote } from "./browser-store.ts";
 
-/** Empty in a browser that stores nothing. */
+/** Empty in a browser without storage. */
 export const readNotes = (): Promise<readonly TransferNote[]> =>
   BrowserStore.use((store) => store.listNotes()).catch(() => []);
 
@@ -15,9 +15,9 @@ export const discardNote = (id: string): Promise<boolean> =>
   BrowserStore.use((store) => store.discard(id)).catch(() => false);
 
 const WORDS = {
-  import: { remedy: "Choose the same files to go on. What has arrived stays in its volumes.", verb: "Forget it" },
+  import: { remedy: "Choose the same files to resume. The copied data stays in its volumes.", verb: "Dismiss" },
   export: {
-    remedy: "Export it in the same format to go on. What has arrived stays in this browser for a week.",
+    remedy: "Export it in the same format to resume. The copied data stays in this browser for a week.",
     verb: "Discard it",
   },
 } as const;
@@ -43,7 +43,7 @@ export function UnfinishedList({ tag }: Pick<TransferNote, "tag">): ReactNode {
         title={`The ${tag} of ${says} began ${writeAge(Math.max(0, nowMs - atMs))} ago, and is not finished.`}
       >
         <p>
-          {id === busyId ? "Another tab is at it now." : WORDS[tag].remedy}
+          {id === busyId ? "Another tab is running it." : WORDS[tag].remedy}
           {templateName !== undefined && ` It had the template ${templateName}, which you have to choose again, too.`}
         </p>
         <Button look="link" onPress={() => void discard(id)}>
