@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { parsePath, type Route, writePath } from "../../src/ui/web/route.ts";
 
-test("every page has an address that leads back to it, whatever its cluster is called", () => {
+test("every route survives a round trip through its URL, with any cluster name", () => {
   const cluster = "arn:aws:eks:eu-central-1:1:cluster/shop & co";
   const routes: readonly Route[] = [
     ...(

@@ -1,4 +1,4 @@
-/** Chromium with the console's pages before it, and a list of all that a page does wrong. */
+/** Test harness: Chromium connected to the console, and checks for page defects. */
 import { createRequire } from "node:module";
 import { existsSync, readFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
@@ -22,15 +22,15 @@ export const findChromium = (): string | undefined =>
     .flatMap((folder) => ["chromium", "chromium-browser", "google-chrome"].map((name) => join(folder, name)))
     .find((path) => existsSync(path));
 
-/** What a browser notes of a request that was refused. */
+/** The browser's console message for a failed request. */
 export const ANSWER_REFUSED = /^Failed to load resource/;
-/** For as long as a test may take: the machine may have other things to do. */
+/** As long as the test timeout, because the host may be busy. */
 const PATIENCE_MS = 240_000;
 
 export type Look = { readonly dark?: boolean; readonly width?: number };
 export type OpenPage = {
   readonly page: Page;
-  /** Errors on the page's console, among them violations of its policy. */
+  /** Errors on the page's console, including CSP violations. */
   readonly said: readonly string[];
   readonly close: () => Promise<void>;
 };
@@ -142,22 +142,22 @@ type Finding = {
   readonly nodes: readonly { readonly target: readonly unknown[]; readonly failureSummary?: string }[];
 };
 
-/** A button changes its colours slowly, and must not be judged or pictured halfway. */
+/** Finishes CSS transitions, so that colours are not checked or captured halfway. */
 export async function settleColours(page: Page): Promise<void> {
   await page.evaluate("document.getAnimations().forEach((each) => each instanceof CSSTransition && each.finish())");
 }
 
-/** A dialog that is closed has no role any more, but the page learns of that only a moment later, and then removes it. */
+/** A closed dialog loses its ARIA role at once, but the page removes it only a moment later. */
 export const awaitNoDialog = (page: Page): Promise<void> =>
   page.locator("dialog").first().waitFor({ state: "detached" });
 
-/** What axe finds, and whether the page is wider than its window. */
+/** Lists axe violations, and horizontal overflow. */
 export async function listDefects(page: Page): Promise<readonly string[]> {
   if ((await page.evaluate("'axe' in window")) !== true) {
     await page.evaluate(axeSource);
   }
   await settleColours(page);
-  // All rules run on all elements; only the selectors of the elements that pass are not worked out.
+  // All rules run on all elements; only the selectors of the elements that pass are not computed.
   const found = await page.evaluate<readonly Finding[]>(
     "axe.run({ resultTypes: ['violations'] }).then(({ violations }) => violations)",
   );
@@ -182,7 +182,7 @@ export async function listUnreachable(page: Page): Promise<readonly string[]> {
     addEventListener("focusin", ({ target }) => unreached.delete(target));
     return all.length + document.querySelectorAll("[tabindex]").length;
   })()`);
-  // The way round passes the browser's own controls, too.
+  // The tab cycle also includes the browser's own controls.
   for (let presses = 0; presses < count + 3; presses += 1) {
     await page.keyboard.press("Tab");
   }
@@ -196,7 +196,7 @@ export async function findOne(isThere: () => boolean | undefined): Promise<void>
   }
 }
 
-/** Waits until an expression is true in the page, whose policy keeps Playwright's own way of waiting from working. */
+/** Polls until an expression is true in the page. The page's CSP blocks Playwright's waitForFunction. */
 export async function waitUntil(page: Page, expression: string): Promise<void> {
   while ((await page.evaluate(`Boolean(${expression})`)) !== true) {
     await new Promise((resolve) => setTimeout(resolve, 50));

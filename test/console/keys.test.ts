@@ -34,7 +34,7 @@ const showsGrey = (page: Page, grey: number): Promise<void> =>
     `document.querySelector(".tw-screen canvas")?.getContext("2d").getImageData(5, 5, 1, 1).data[0] === ${grey}`,
   );
 
-/** The first connection is 100 grey, and each further one 50 lighter. `keys` has the keysyms of all of them. */
+/** The first connection shows grey level 100, each later one 50 more. `keys` has the keysyms of all of them. */
 async function openScreen(browser: ConsoleBrowser) {
   const sockets: WebSocket[] = [];
   const screens: ReturnType<typeof playScreen>[] = [];
@@ -46,14 +46,14 @@ async function openScreen(browser: ConsoleBrowser) {
   await showsGrey(page, 100);
   const received: Buffer[] = [];
   sockets[0]?.on("message", (data: Buffer) => void received.push(data));
-  /** The KeyEvent of RFB for a key that goes up. */
+  /** The RFB KeyEvent for a key release. */
   const isLetGo = (keysym: number): boolean =>
     Buffer.concat(received).includes(Buffer.of(4, 0, 0, 0, 0, 0, keysym >> 8, keysym & 0xff));
   return { page, said, sockets, isLetGo, listKeys: () => screens.flatMap(({ keys }) => keys) };
 }
 
 describePages("the console by keyboard", (browser) => {
-  test("a screen gets every key until Ctrl+], also across a failover, and no key stays down", async () => {
+  test("the VNC console gets every key until Ctrl+], also across a failover, and no key stays down", async () => {
     const { page, said, sockets, isLetGo, listKeys } = await openScreen(browser());
     await see(page, "Ctrl+] gives the keyboard back to this page.");
     const enter = findButton(page, "Use the keyboard");
@@ -78,7 +78,7 @@ describePages("the console by keyboard", (browser) => {
     expect([page.url().endsWith("/screen"), await page.getByRole("dialog").count(), ...said]).toEqual([true, 0]);
   });
 
-  test("keys that a browser keeps for itself are sent by buttons", async () => {
+  test("keys that a browser intercepts are sent by buttons", async () => {
     const { page, isLetGo, listKeys } = await openScreen(browser());
     for (const name of ["Ctrl Alt Del", "Ctrl Alt F1", "Ctrl Alt F2", "Ctrl Alt F7", "Alt Tab", "Windows key"]) {
       await tabAndEnter(findButton(page, name));
@@ -89,7 +89,7 @@ describePages("the console by keyboard", (browser) => {
     expect(listKeys().filter((keysym) => !isLetGo(keysym))).toEqual([]);
   });
 
-  test("a serial line gets every key until Ctrl+]", async () => {
+  test("the serial console gets every key until Ctrl+]", async () => {
     let typed = "";
     browser().api.onStream = () => (socket) => {
       socket.on("message", (data: Buffer) => (typed += data.toString()));
@@ -109,14 +109,14 @@ describePages("the console by keyboard", (browser) => {
     expect([typed, ...said]).toEqual(["gn/?\tx"]);
   });
 
-  test("a machine is protected", async () => {
+  test("a VM is protected", async () => {
     const { page, said } = await browser().openPage("machines");
     await see(page, "2 of 5 would stop");
     await tabAndEnter(page.getByRole("link", { name: "Protect a machine" }));
     await awaitNodeChoice(page);
     const machine = page.getByLabel("Machine", { exact: true });
     await tabTo(machine);
-    // A list forgets typed letters after a second, which a busy computer may need between two keys.
+    // A select resets its type-ahead after a second, which can pass between two keys on a busy host.
     await page.keyboard.press("End");
     expect(await machine.inputValue()).toBe("shop/render");
     await page.keyboard.press("ArrowUp");
@@ -132,7 +132,7 @@ describePages("the console by keyboard", (browser) => {
     expect(said).toEqual([]);
   });
 
-  test("a refused button shows its reason while it has the focus", async () => {
+  test("a disabled button shows its reason while it has the focus", async () => {
     browser().api.allowsChanges = false;
     const { page } = await browser().openPage("machines/shop/web", { width: 390 });
     const reason = page.getByText("You have no right to patch protectedvms in shop.").filter({ visible: true });
@@ -147,7 +147,7 @@ describePages("the console by keyboard", (browser) => {
     await reason.waitFor({ state: "hidden" });
   });
 
-  test("? and a button list the keys, and / finds a machine from any page", async () => {
+  test("? and a button list the shortcuts, and / finds a VM from any page", async () => {
     const { page, said } = await browser().openPage("nodes");
     await see(page, "replication-1 to node-c");
     const list = page.getByRole("dialog", { name: "Keys" });

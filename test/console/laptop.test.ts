@@ -1,4 +1,4 @@
-/** `kubectl twinrun console` as it is typed, with a kubeconfig that has two clusters. */
+/** `kubectl twinrun console` run as a command, with a kubeconfig that has two clusters. */
 import { afterEach, expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
 import { once } from "node:events";

@@ -1,4 +1,4 @@
-/** The states of the pages of a machine that is protected while it runs. */
+/** Page states of a VM during live protection. */
 import { type Json } from "../../src/lib/json-merge.ts";
 import { type PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import type { PageState } from "./page-states.ts";

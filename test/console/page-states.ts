@@ -1,4 +1,4 @@
-/** Every state of every page: what the cluster has for it, what the user does, and what the page then says. */
+/** Every state of every page: the cluster setup, the user's actions, and the expected text. */
 import { type Page } from "playwright-core";
 import { beginChangeTask, encodeChangeTask } from "../../src/ui/core/change-steps.ts";
 import { type PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
@@ -13,12 +13,12 @@ import { viewStates } from "./view-states.ts";
 import { outageStates } from "./outage-states.ts";
 
 export type PageState = {
-  /** Below the cluster. */
+  /** Relative to the cluster's URL. */
   readonly path: string;
   readonly arrange?: (api: PlayedApiServer) => void;
   readonly act?: (page: Page, api: PlayedApiServer) => Promise<unknown>;
   readonly says: string | RegExp;
-  /** The API server refuses something, which the browser notes on its console. */
+  /** The API server refuses something, which the browser logs on its console. */
   readonly isRefused?: true;
 };
 
@@ -47,7 +47,7 @@ const withWeb =
     changeSample(api, "ProtectedVM", "web", { status });
   };
 
-/** The change of web's memory, begun; with `isEnded` its ProtectedVM is gone. */
+/** Sets up a started change of web's memory. With `isEnded` its ProtectedVM is already deleted. */
 const withChange =
   ({ isEnded = true, isChanged = false }) =>
   (api: PlayedApiServer): void => {
@@ -63,7 +63,7 @@ const withChange =
     }
   };
 
-/** A form that is checked before it knows the nodes complains that none are named. */
+/** A form that is checked before the nodes have loaded fails validation. */
 export const awaitNodeChoice = (page: Page): Promise<void> =>
   page.getByLabel("Runs on").locator("option", { hasText: "node-c" }).waitFor({ state: "attached" });
 
@@ -75,7 +75,7 @@ export async function fillNewMachine(page: Page): Promise<void> {
   await fill(page, "Network", "lan");
 }
 
-/** Chooses a machine to protect, when the nodes are known. */
+/** Selects a VM to protect, once the nodes have loaded. */
 export async function chooseMachine(page: Page, key: string): Promise<void> {
   await awaitNodeChoice(page);
   await page.getByLabel("Machine", { exact: true }).selectOption(key);

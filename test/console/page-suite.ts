@@ -1,4 +1,4 @@
-/** The frame of tests of pages: one browser for a file, and a fresh sample cluster for each test. */
+/** Shared setup for page tests: one browser per file, and a fresh sample cluster per test. */
 import { afterAll, beforeAll, beforeEach, describe, expect, jest, test } from "@jest/globals";
 import { type Page } from "playwright-core";
 import { ConsoleBrowser, findChromium, listDefects, listUnreachable } from "./console-browser.ts";
@@ -7,7 +7,7 @@ import { openState, type StateName } from "./page-states.ts";
 export const see = (page: Page, text: string | RegExp): Promise<void> =>
   page.getByText(text).filter({ visible: true }).first().waitFor();
 
-/** `defineTests` gets the way to the browser, which is open only while the tests run. */
+/** `defineTests` receives a getter for the browser, which is open only while the tests run. */
 export function describePages(title: string, defineTests: (browser: () => ConsoleBrowser) => void): void {
   const chromium = findChromium();
   if (chromium === undefined) {
@@ -28,15 +28,15 @@ export function describePages(title: string, defineTests: (browser: () => Consol
   });
 }
 
-/** Examines a page as it is now: light, dark, on a phone, and for the keyboard. */
+/** Checks the page in the light and dark themes, at phone width, and for keyboard access. */
 export async function expectRight(page: Page, said: readonly string[]): Promise<void> {
   const light = await listDefects(page);
-  // A dialog keeps the user from the button that does this.
+  // An open dialog would block the theme button.
   await page.evaluate("document.documentElement.classList.add('pf-v6-theme-dark')");
   const dark = await listDefects(page);
   await page.setViewportSize({ width: 390, height: 844 });
   const narrow = await listDefects(page);
-  // The way into a terminal is the button "Use the keyboard", see keys.test.ts.
+  // A terminal is entered through the button "Use the keyboard", see keys.test.ts.
   const unreachable = (await listUnreachable(page)).filter((each) => !each.includes("xterm-helper-textarea"));
   expect({ light, dark, narrow, unreachable, said }).toEqual({
     light: [],
@@ -48,8 +48,11 @@ export async function expectRight(page: Page, said: readonly string[]): Promise<
 }
 
 export function testStates(browser: () => ConsoleBrowser, names: readonly StateName[]): void {
-  test.each(names)("%s is right light, dark and on a phone, and the keyboard reaches all of it", async (name) => {
-    const { page, said } = await openState(browser(), name);
-    await expectRight(page, said);
-  });
+  test.each(names)(
+    "%s has no defects in light, dark and phone layouts, and is fully keyboard accessible",
+    async (name) => {
+      const { page, said } = await openState(browser(), name);
+      await expectRight(page, said);
+    },
+  );
 }

@@ -1,4 +1,4 @@
-/** The pages in a real browser: what they show and do, and that they say nothing wrong in any state, light, dark and on a phone. */
+/** The pages in a real browser: their content and behaviour, and checks for defects in light, dark and phone layouts. */
 import { readFileSync } from "node:fs";
 import { expect, test } from "@jest/globals";
 import { type Locator, type Page } from "playwright-core";
@@ -13,8 +13,8 @@ import { describePages, see, testStates } from "./page-suite.ts";
 import { buildHarmfulCluster, buildManyVms, changeSample, findSample, HARMFUL, LONG_NAME } from "./sample-clusters.ts";
 
 /**
- * Confirms the change of web's hardware, while somebody else's patches of the machine arrive, one just before each attempt of the
- * page. The played API server compares no versions, so that is done here.
+ * Confirms the change of web's hardware while another client patches the VM just before each attempt. The fake API
+ * server does not compare resource versions, so that is done here.
  */
 async function changeAgainst(page: Page, api: PlayedApiServer, patches: Json[]): Promise<void> {
   await page.route("**/api/call", (route) => {
@@ -34,7 +34,7 @@ async function changeAgainst(page: Page, api: PlayedApiServer, patches: Json[]):
   await page.getByRole("dialog").getByRole("button", { name: "Change it" }).click();
 }
 
-/** Lets patches reach the API server, and keeps their answers from the page until the returned function is called. */
+/** Lets patches reach the API server, and holds back their responses until the returned function is called. */
 async function holdPatchAnswers(page: Page): Promise<() => void> {
   let answer = (): void => undefined;
   const answering = new Promise<void>((resolve) => {
@@ -71,7 +71,7 @@ describePages("the console's pages", (browser) => {
     "serial",
   ]);
 
-  test("a switchover is asked first, sent as the command line sends it, and followed to its end", async () => {
+  test("a switchover is confirmed first, sent like the CLI's, and tracked to completion", async () => {
     const { page, said } = await browser().openPage("machines/shop/web");
     await page.getByRole("button", { name: "Switch over to node-c" }).click();
     const dialog = page.getByRole("dialog", { name: "Switch web over to node-c?" });
@@ -91,7 +91,7 @@ describePages("the console's pages", (browser) => {
     expect(said).toEqual([]);
   });
 
-  test("the keyboard alone is enough, and what kills a primary wants its name", async () => {
+  test("the keyboard alone is enough, and killing a primary requires typing the VM's name", async () => {
     const { page } = await browser().openPage("machines/shop/web");
     await see(page, "Protected");
     const more = page.getByText("More", { exact: true });
@@ -118,7 +118,7 @@ describePages("the console's pages", (browser) => {
     await page.locator("html.pf-v6-theme-dark").waitFor();
   });
 
-  test("who has no right is told so where the button is, also on a phone", async () => {
+  test("a missing permission is shown at the button, also on a phone", async () => {
     browser().api.allowsChanges = false;
     const { page } = await browser().openPage("machines/shop/web", { width: 390 });
     await page.getByText("More", { exact: true }).click();
@@ -131,14 +131,14 @@ describePages("the console's pages", (browser) => {
     expect([await page.getByRole("dialog").count(), ...(await listDefects(page))]).toEqual([0]);
   });
 
-  test("the frame says who is signed in, and the console's version", async () => {
+  test("the layout shows the current user and the console's version", async () => {
     const { version } = JSON.parse(readFileSync(new URL("../../package.json", import.meta.url), "utf8")) as Json;
     const { page } = await browser().openPage("machines");
     await page.getByRole("banner").getByText("anna").waitFor();
     await see(page, `Console ${String(version)}`);
   });
 
-  test("a change of hardware that meets other writers of the machine is worked out anew", async () => {
+  test("a hardware change is recomputed after a write conflict", async () => {
     const { api } = browser();
     const { page } = await openState(browser(), "change-unprotected");
     const renamed = { spec: { template: { spec: { hostname: "www" } } } };
@@ -148,7 +148,7 @@ describePages("the console's pages", (browser) => {
     expect(findSample(api, "VirtualMachine", "web")).toMatchObject(renamed);
   });
 
-  test("a change of hardware is not made if it has become another one than the user agreed to", async () => {
+  test("a hardware change is not applied if it differs from the one that the user confirmed", async () => {
     const { api } = browser();
     const { page } = await openState(browser(), "change-unprotected");
     await changeAgainst(page, api, [withMemory("16Gi")]);
@@ -157,7 +157,7 @@ describePages("the console's pages", (browser) => {
     expect(findSample(api, "VirtualMachine", "web")).toMatchObject(withMemory("16Gi"));
   });
 
-  test("who may see one namespace looks there", async () => {
+  test("a user who is limited to one namespace can open it", async () => {
     browser().api.forbidden.add("protectedvms");
     const { page } = await browser().openPage("machines");
     await see(page, "You cannot see the ProtectedVMs of plant-berlin.");
@@ -167,7 +167,7 @@ describePages("the console's pages", (browser) => {
     await see(page, "1 of 2 would stop if their node failed now.");
   });
 
-  test("a tab can look into more namespaces than it may watch at once", async () => {
+  test("a tab can visit more namespaces than it may watch at once", async () => {
     const { api } = browser();
     const { page } = await browser().openPage("machines");
     await see(page, "2 of 5 would stop");
@@ -182,7 +182,7 @@ describePages("the console's pages", (browser) => {
     await see(page, "1 of 2 would stop if their node failed now.");
   });
 
-  test("names and messages stay text, whatever they hold", async () => {
+  test("names and messages are rendered as text, whatever they contain", async () => {
     browser().api.clear();
     browser().api.put(...buildHarmfulCluster({ nowMs: Date.now() }));
     const { page } = await browser().openPage("activity");
@@ -205,7 +205,7 @@ describePages("the console's pages", (browser) => {
     await node.getByRole("button", { name: "Begin maintenance" }).click();
     await page.getByLabel("Reason").fill("new fans");
     await page.keyboard.press("Enter");
-    // The watch brings the changed node while the request is not answered yet.
+    // The watch delivers the changed node before the request's response arrives.
     await node.getByText(/node-d may be switched off now/).waitFor();
     await see(page, /by anna: new fans/);
     expect(await readDialog()).toEqual(["Begin the maintenance of node-d?", "Begin maintenance"]);
@@ -218,7 +218,7 @@ describePages("the console's pages", (browser) => {
     await node.getByRole("button", { name: "Begin maintenance" }).waitFor();
   });
 
-  test("a dialog does not do the opposite of its question when somebody else was quicker", async () => {
+  test("a dialog does not perform the opposite action after a concurrent change", async () => {
     const { api } = browser();
     const { page } = await browser().openPage("nodes");
     await findNodeD(page).getByRole("button", { name: "Begin maintenance" }).click();
@@ -263,7 +263,7 @@ describePages("the console's pages", (browser) => {
     expect([await services.getByText("What to do").count(), ...said]).toEqual([0]);
   });
 
-  test("among thousands of machines the worst are shown first, and one is found by its name", async () => {
+  test("among thousands of VMs the worst are shown first, and one is found by its name", async () => {
     const many = buildManyVms(2_000, { nowMs: Date.now() });
     browser().api.put(...many);
     const { page } = await browser().openPage("machines");
@@ -275,7 +275,7 @@ describePages("the console's pages", (browser) => {
     await page.locator("tbody tr").nth(1).waitFor({ state: "detached" });
   });
 
-  test("a guest's screen is shown, takes keys, and comes back after a failover", async () => {
+  test("the VNC console is displayed, accepts keys, and reconnects after a failover", async () => {
     const screens: PlayedScreen[] = [];
     const sockets: WebSocket[] = [];
     browser().api.onStream = (kind) => (socket) => {
@@ -300,13 +300,13 @@ describePages("the console's pages", (browser) => {
     await see(page, "The guest runs on node-c now; connected again.");
     sockets[1]?.terminate();
     await see(page, /^Connected again[.]$/);
-    // The lost node had the connection, too, so only the status tells where the guest is.
+    // The failed node also carried the connection, so only the status shows the VM's new node.
     changeSample(browser().api, "ProtectedVM", "web", { status: { primary: { node: "node-d" } } });
     await see(page, "The guest runs on node-d now; connected again.");
     expect(said).toEqual([]);
   });
 
-  test("a serial line that somebody else has can be taken over, and is a terminal", async () => {
+  test("a serial console that another user has open can be taken over, and works as a terminal", async () => {
     const typed: string[] = [];
     browser().api.onStream = (_kind, query) =>
       query.get("preserveSession") === "true"
@@ -325,7 +325,7 @@ describePages("the console's pages", (browser) => {
   });
 
   /** The last one, because there is no API server afterwards. */
-  test("without an API server a page says how old it is", async () => {
+  test("without an API server a page shows the age of its data", async () => {
     const { page } = await browser().openPage("machines/shop/web");
     await see(page, "Protected");
     await browser().api.close();

@@ -1,7 +1,7 @@
 /**
- * Takes the pictures of docs/guides/console.md, from a sample cluster whose names are invented: `make pictures`.
+ * Takes the screenshots for docs/guides/console.md, from a sample cluster whose names are invented: `make pictures`.
  *
- * usage: node test/console/pictures.ts DIRECTORY [STATE... [dark] [WIDTH]]      with states of page-states.ts only those, and whole
+ * usage: node test/console/pictures.ts DIRECTORY [STATE... [dark] [WIDTH]]      STATE (page-states.ts): only these, at full height
  */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -25,7 +25,7 @@ const OF_THE_MANUAL: readonly StateName[] = [
 ];
 /** The manual shows the top of a long page. */
 const HEIGHT_MAX = 1_150;
-/** What these are about is far down. */
+/** The relevant content of these is far down the page. */
 const SHOWN_WHOLE: readonly StateName[] = ["services", "machine-slow"];
 const HIDDEN_HEIGHT = "(main => main.scrollHeight - main.clientHeight)(document.querySelector('main'))";
 
@@ -51,7 +51,7 @@ try {
     // The page scrolls inside its frame, so the window has to be as tall as what is in it.
     await page.setViewportSize({ width, height: 520 });
     let height = await page.evaluate<number>("document.documentElement.scrollHeight");
-    // A guest's screen grows with the window, so one look is not enough.
+    // The VNC display grows with the window, so one measurement is not enough.
     for (let looks = 0; looks < 12; looks += 1) {
       height += await page.evaluate<number>(HIDDEN_HEIGHT);
       await page.setViewportSize({ width, height });

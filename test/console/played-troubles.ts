@@ -1,6 +1,6 @@
 /**
- * Troubles between a page that is open and the console's server. They are played in the browser, because all tests of a file share
- * that server and its API server.
+ * Simulated failures between an open page and the console server. They are injected in the browser, because all tests
+ * of a file share that server and its API server.
  */
 import { type Page, type WebSocketRoute } from "playwright-core";
 import { type ConsoleClusters, type FeedMessage, type WatchRequest } from "../../src/ui/api/console-protocol.ts";
@@ -12,7 +12,7 @@ const awaitData = (page: Page): Promise<void> =>
 
 type TappedLine = { readonly socket: WebSocketRoute; readonly ids: readonly number[] };
 
-/** Loads the page anew, and resolves with the socket of its watches when it shows data. */
+/** Reloads the page, and resolves with the socket of its watches when it shows data. */
 async function tapWatches(page: Page, connectsAgain: boolean): Promise<TappedLine> {
   let first: WebSocketRoute | undefined;
   const ids: number[] = [];
@@ -47,7 +47,7 @@ export async function loseApiServer(page: Page): Promise<void> {
   }
 }
 
-/** The server ends the socket, and does not know the key with which the page comes again. */
+/** The server closes the socket, and rejects the key when the page reconnects. */
 export async function endSession(page: Page): Promise<void> {
   const { socket } = await tapWatches(page, true);
   await page.evaluate(`sessionStorage.setItem("twinrun-key", "ended")`);

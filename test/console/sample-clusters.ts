@@ -1,4 +1,4 @@
-/** A cluster to look at: the objects that an API server would have, with a protected VM in each state. All names are invented. */
+/** Sample cluster: API objects with a protected VM in each state. All names are invented. */
 import { present } from "../../src/lib/assert.ts";
 import { type Json, readObject } from "../../src/lib/json-merge.ts";
 import { buildMonitoredShop } from "../fixtures/monitoring/monitored-vms.ts";
@@ -33,13 +33,13 @@ const lostNode = (nowMs: number, minutes: number, repaired?: number): Json => ({
   node: "node-a",
   component: "host",
   code: "Silent",
-  message: "its agent has said nothing on any link for 500 ms",
+  message: "its agent has been silent on every link for 500 ms",
   firstAt: ago(nowMs, minutes),
   lastAt: ago(nowMs, minutes),
   count: 1,
   ...(repaired === undefined ? {} : { repairedAt: ago(nowMs, repaired) }),
   incidents: [],
-  done: "the standby took over, and a new copy is made on another node",
+  done: "the standby took over, and a new standby is created on another node",
   remedy: "see why node-a is off, and switch it on again",
   state: repaired === undefined ? "OutOfService" : "InService",
 });
@@ -54,7 +54,7 @@ const isolatedDisk = (nowMs: number): Json => ({
   count: 3,
   repairedAt: ago(nowMs, 30),
   incidents: [],
-  done: "no new copy is made there",
+  done: "no new standby is created there",
   remedy: "replace the disk of node-c",
   state: "Isolated",
 });
@@ -64,9 +64,9 @@ function buildProtected({ nowMs }: Moment): Json {
   return {
     conditions: [
       condition("Ready", "True", since, "Protected", "the standby on node-c is in sync"),
-      condition("Reconciling", "False", since, "Settled", "the cluster is as the spec wants it"),
+      condition("Reconciling", "False", since, "Settled", "the cluster matches the spec"),
       condition("InSync", "True", since, "Protected", "the standby holds every acknowledged checkpoint"),
-      condition("QuorumReachable", "True", since, "Reachable", "the quorum answers"),
+      condition("QuorumReachable", "True", since, "Reachable", "the quorum is reachable"),
     ],
     guest: "web-0a1b2c3d",
     term: 4,
@@ -92,7 +92,7 @@ function buildProtected({ nowMs }: Moment): Json {
     history: [
       { at: since, primary: "node-b", standby: "node-c", ready: true, says: "the standby on node-c is in sync" },
       { at: ago(nowMs, 42), primary: "node-b", standby: "node-c", ready: false, says: "node-c receives a copy" },
-      { at: ago(nowMs, 43), primary: "node-b", ready: false, says: "node-a went silent, and node-b went on" },
+      { at: ago(nowMs, 43), primary: "node-b", ready: false, says: "node-a went silent, and node-b took over" },
       {
         at: ago(nowMs, 1_500),
         primary: "node-a",
@@ -111,7 +111,7 @@ function buildCopying({ nowMs }: Moment): Json {
     conditions: [
       condition("Ready", "False", since, "Synchronising", "node-c receives a copy"),
       condition("Reconciling", "True", since, "Synchronising", "node-c receives a copy"),
-      condition("InSync", "False", since, "Synchronising", "a whole copy is on its way"),
+      condition("InSync", "False", since, "Synchronising", "a full resync is in progress"),
     ],
     disks: [
       { name: "system", syncPercent: 100 },
@@ -128,7 +128,7 @@ function buildStalled({ nowMs }: Moment): Json {
     "only node-b has the label rack=1 and is ready: switch node-a on again, or give another node that label";
   return {
     conditions: [
-      condition("Ready", "False", since, "Stalled", "no second side can be made"),
+      condition("Ready", "False", since, "Stalled", "no standby can be created"),
       condition("Stalled", "True", since, "NodesMissing", remedy),
     ],
     primary: side("node-b"),
@@ -176,7 +176,7 @@ function buildMachine(key: string, disks: readonly string[], devices: Json = {})
   return [alter(machine, { spec: { runStrategy: "Manual", template: { spec: { domain: { devices } } } } }), ...claims];
 }
 
-/** The guest with a DRPolicy, and with points whose newest is `minutes` old. */
+/** Adds a DRPolicy to the VM, and recovery points of which the latest is `minutes` old. */
 function addPoints(vm: PlayedObject, { nowMs }: Moment, minutes: number): PlayedObject {
   const isFresh = minutes < 1;
   const test = { at: ago(nowMs, 55), passed: true, message: "the guest agent answered" };
@@ -197,7 +197,7 @@ function addPoints(vm: PlayedObject, { nowMs }: Moment, minutes: number): Played
         "False",
         lapse.from,
         "LinkTooSlow",
-        "the guest writes more than the line to the vault carries",
+        "the VM writes faster than the WAN link can replicate",
       );
   const { conditions } = (vm as PlayedObject & { readonly status: { readonly conditions: readonly Json[] } }).status;
   return alter(vm, {
@@ -218,7 +218,7 @@ function addPoints(vm: PlayedObject, { nowMs }: Moment, minutes: number): Played
   });
 }
 
-/** Guests from the vault of this site: a test that has passed, a takeover under way, and one that is done. */
+/** VMs recovered from this site's vault: a passed test, a takeover in progress, and a completed one. */
 export function buildArrivals({ nowMs }: Moment): readonly PlayedObject[] {
   const build = (name: string, use: string, status: Json, recovery: Json): PlayedObject => {
     const guest = `plant/${name.replace("-recovery-test", "")}`;
@@ -240,7 +240,7 @@ export function buildArrivals({ nowMs }: Moment): readonly PlayedObject[] {
   ];
 }
 
-/** The ordinary instance of a VirtualMachine of the sample cluster. */
+/** The ordinary VMI of a VirtualMachine of the sample cluster. */
 export function buildRunningInstance(key: string, nodeName: string): PlayedObject {
   const [namespace = "", name = ""] = key.split("/");
   const metadata = { name, namespace, uid: `vmi-${name}` };
@@ -251,10 +251,10 @@ export function buildRunningInstance(key: string, nodeName: string): PlayedObjec
   );
 }
 
-/** The ProtectedVM of billing, which the sample cluster has without one. */
+/** A ProtectedVM for billing, which is unprotected in the sample cluster. */
 export const buildLiveVm = (status: Json): PlayedObject => buildVm({ name: "billing", namespace: "shop", status });
 
-/** A guest that is the template of its ProtectedVM, and is shut down. */
+/** A shut-down VM that is defined by its ProtectedVM's template. */
 export const buildImportedVm = (moment: Moment): PlayedObject =>
   alter(buildVm({ name: "archive", namespace: "office", status: buildOff(moment) }), {
     spec: { virtualMachineRef: null, virtualMachineTemplate: { spec: describeMachine("archive", ["disk"]) } },
@@ -272,7 +272,7 @@ const buildEvent = ({ nowMs }: Moment, type: string, reason: string, note: strin
     regarding: { kind: "ProtectedVM", namespace: "shop", name: "web" },
   }) as PlayedObject;
 
-/** The GuestPair of web with the reports of both agents, and an event each of it and of the standby's instance. */
+/** The GuestPair of web with the reports of both agents, and one event each for it and for the standby's VMI. */
 export function buildPairOfWeb(moment: Moment): readonly PlayedObject[] {
   const report = (node: string, role: string): Json => ({
     node,
@@ -300,10 +300,10 @@ export function buildPairOfWeb(moment: Moment): readonly PlayedObject[] {
   ];
 }
 
-/** A name that would do harm if it were anything but text. */
+/** A string that runs a script unless it is rendered as text. */
 export const HARMFUL = `<img src=x onerror="document.title='harmed'"><script>document.title='harmed'</script>\u202Etxt`;
 
-/** A cluster with a machine in each state. */
+/** A cluster with a VM in each state. */
 export const buildSampleCluster = (moment: Moment): readonly PlayedObject[] => [
   addPoints(buildVm({ name: "ledger", namespace: "bank", status: buildStalled(moment) }), moment, 7),
   buildVm({ name: "orders-db", namespace: "shop", status: buildCopying(moment) }),
@@ -316,11 +316,11 @@ export const buildSampleCluster = (moment: Moment): readonly PlayedObject[] => [
     buildMachine(key, ["system"]),
   ),
   ...buildMachine("shop/render", ["system"], { gpus: [{ name: "gpu", deviceName: "example.com/GPU" }] }),
-  buildEvent(moment, "Normal", "FailedOver", "node-b went on from checkpoint 8412077"),
-  buildEvent(moment, "Warning", "Unprotected", "the guest runs alone"),
+  buildEvent(moment, "Normal", "FailedOver", "node-b resumed from checkpoint 8412077"),
+  buildEvent(moment, "Warning", "Unprotected", "the VM is running without a standby"),
 ];
 
-/** Protected machines with probes; all but cache replace machines of the sample cluster. */
+/** Protected VMs with probes. All except cache replace VMs of the sample cluster. */
 export const buildMonitoredVms = (moment: Moment): readonly PlayedObject[] =>
   Object.entries(buildMonitoredShop(moment.nowMs)).map(([name, parts]) =>
     alter(buildVm({ name, namespace: name === "mail" ? "office" : "shop", status: buildProtected(moment) }), parts),
@@ -331,7 +331,7 @@ export const buildManyVms = (count: number, moment: Moment): readonly PlayedObje
   return Array.from({ length: count }, (_none, index) => buildVm({ name: `vm-${index}`, namespace: "load", status }));
 };
 
-/** As long as the name of an object may be. */
+/** The longest valid object name. */
 export const LONG_NAME = "w".repeat(253);
 
 /** The sample cluster with web called {@link LONG_NAME}, and {@link HARMFUL} in every message and in the names of other things. */

@@ -1,4 +1,6 @@
-/** What a sample cluster has besides its guests: nodes, Twinrun's own parts, sites, a vault, a watchdog. All names are invented. */
+/**
+ * The sample cluster's infrastructure: nodes, Twinrun's components, sites, a vault and a watchdog. All names are invented.
+ */
 import { type WebSocket } from "ws";
 import { customResources } from "../../src/api/custom-resources.ts";
 import { type Json, mergeJson } from "../../src/lib/json-merge.ts";
@@ -95,7 +97,7 @@ const quorums = (isReached: boolean): readonly Json[] => [
 export function buildSites({ nowMs }: Moment, name: string, isBroken: boolean): PlayedObject {
   const since = ago(nowMs, 12);
   const unreached =
-    "not reached: the preferred one from hall-south; healthy pairs go on, but no failover is possible; mend the way there, or the quorum computer";
+    "unreachable: the preferred quorum from hall-south; healthy pairs keep running, but cannot fail over; fix the network path or the quorum server";
   return buildResource("SplitSitePair", name, {
     spec: {
       sites: ["hall-north", "hall-south"].map((site) => ({ name: site, nodeSelector: { site } })),
@@ -104,7 +106,7 @@ export function buildSites({ nowMs }: Moment, name: string, isBroken: boolean): 
     },
     status: {
       conditions: [
-        condition("Ready", "True", since, "SitesFit", "each site has a node that could have a side of a guest"),
+        condition("Ready", "True", since, "SitesFit", "each site has a node that can host a replica"),
         isBroken
           ? condition("QuorumReachable", "False", since, "Unreachable", unreached)
           : condition("QuorumReachable", "True", since, "Reachable", "every quorum is reached from both sites"),
@@ -133,7 +135,13 @@ const buildPolicy = ({ nowMs }: Moment): PlayedObject =>
       conditions: [
         condition("Ready", "True", ago(nowMs, 9_000), "Usable", "the credentials are good"),
         condition("TargetReachable", "True", ago(nowMs, 9_000), "Reachable", "the nodes reach the vault"),
-        condition("RecoveryPointsFresh", "False", ago(nowMs, 6), "Late", "bank/ledger has no point that is new enough"),
+        condition(
+          "RecoveryPointsFresh",
+          "False",
+          ago(nowMs, 6),
+          "Late",
+          "bank/ledger has no recovery point within its RPO",
+        ),
       ],
       certificateEndsAt: ago(nowMs, -300_000),
       guests: { count: 2, fresh: 1 },
@@ -149,7 +157,7 @@ export const buildInstallation = (moment: Moment): readonly PlayedObject[] => [
   buildPolicy(moment),
 ];
 
-/** Answers a command in the watchdog's pod as the watchdog would; `words` are those of the command. */
+/** Responds to an exec in the watchdog's pod as the watchdog would. */
 export function playWatchdog(socket: WebSocket, words: readonly string[], { nowMs }: Moment, more = ""): void {
   const lost = {
     incident: "node/node-a",
@@ -157,8 +165,8 @@ export function playWatchdog(socket: WebSocket, words: readonly string[], { nowM
     severity: "critical",
     startedAt: ago(nowMs, 26),
     users: "Clients are not affected.",
-    failed: `node-a has said nothing for 26 minutes.${more}`,
-    done: "Its guests went on at node-b.",
+    failed: `node-a has been silent for 26 minutes.${more}`,
+    done: "Its VMs failed over to node-b.",
     remedy: "See why node-a is off, and switch it on again.",
   };
   const mended = {

@@ -1,4 +1,4 @@
-/** States of the pages about services: the map, and the probes, slowdown and advice of a machine. */
+/** States of the pages about services: the map, and the probes, slowdown and advice of a VM. */
 import { buildMonitoredShop } from "../fixtures/monitoring/monitored-vms.ts";
 import { type PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import type { PageState } from "./page-states.ts";

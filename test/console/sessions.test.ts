@@ -41,7 +41,7 @@ let provider: LoopbackProvider;
 let replica: ConsoleServer;
 let other: ConsoleServer;
 let secret: string = providerClient.secret;
-/** Stands for an API server that sends everybody on to `canary`, which must hear nothing. */
+/** A fake API server that redirects every request to `canary`, which must receive none. */
 const redirecting = createServer((_request, response) => {
   response.writeHead(307, { location: addressOf(canary) }).end();
 });
@@ -104,7 +104,7 @@ function reset(): void {
 afterEach(reset);
 
 const visit = (): ConsoleVisit => new ConsoleVisit(replica.address, ca);
-/** Console and provider run in this process, and both take this for the time. */
+/** The console and the provider run in this process, and both use this clock. */
 const setClock = (nowMs: number): void => void jest.spyOn(Date, "now").mockReturnValue(nowMs);
 const newestIdToken = (): string => provider.granted.at(-1)?.id_token ?? "";
 const screen = { stream: "screen", cluster: "berlin", namespace: "shop", name: "web" };
@@ -150,7 +150,7 @@ describe("signing in at the provider", () => {
     expect([...user.cookies.keys()]).toEqual(["__Host-twinrun-_provider"]);
   });
 
-  test("state: an answer for another browser signs nobody in", async () => {
+  test("state: a response for another browser does not sign in", async () => {
     const [first, second] = [visit(), visit()];
     const answer = await first.visitProvider((await begin(first)).href, "tenant");
     const refusal = { status: 401, body: { says: expect.stringContaining("not begun in this browser") } };
@@ -164,7 +164,7 @@ describe("signing in at the provider", () => {
   test.each([
     ["nonce", "another-nonce", /"nonce"/],
     ["code_challenge", "A".repeat(43), /invalid_grant/],
-  ])("a code that was asked for with another %s is refused", async (field, value, says) => {
+  ])("a code that was requested with another %s is refused", async (field, value, says) => {
     const user = visit();
     const address = await begin(user);
     address.searchParams.set(field, value);
@@ -173,7 +173,7 @@ describe("signing in at the provider", () => {
     expect(await user.list("berlin", "ProtectedVM")).toBe("Unauthorized");
   });
 
-  test("the way back leads to no other site", async () => {
+  test("the return path cannot redirect to another site", async () => {
     const elsewhere = new URL(addressOf(canary)).host;
     for (const returnTo of [`//${elsewhere}`, `/\\${elsewhere}`, `/\t/${elsewhere}`, addressOf(canary)]) {
       expect((await visit().ask("sign-in", { cluster: "berlin", returnTo })).body["says"]).toEqual(
@@ -182,7 +182,7 @@ describe("signing in at the provider", () => {
     }
   });
 
-  test("a token with many groups is spread over several cookies, and one that is too long says so", async () => {
+  test("a token with many groups is spread over several cookies, and one that is too long is reported", async () => {
     // As long as the 200 groups of Entra ID together with its other claims and its refresh token.
     provider.groups = Array.from({ length: 250 }, () => randomUUID());
     const user = await signIn();
@@ -192,7 +192,7 @@ describe("signing in at the provider", () => {
     expect((await visit().signInAtProvider("berlin", "tenant")).body).toMatchObject({ code: "TokenTooLong" });
   });
 
-  test("each thing that can be wrong is named, and a token still works while the provider is away", async () => {
+  test("each error is reported specifically, and a token still works while the provider is down", async () => {
     const says = async (name = "tenant"): Promise<unknown> =>
       (await visit().signInAtProvider("berlin", name)).body["says"];
     expect(await says("")).toEqual(textWith("access_denied: no name"));
@@ -212,7 +212,7 @@ describe("signing in at the provider", () => {
 });
 
 describe("the end of a session", () => {
-  test("a token is renewed at half of its time and not before, until the working day is over", async () => {
+  test("a token is renewed halfway through its lifetime and not before, until the working day is over", async () => {
     const startMs = Date.now();
     const user = await signIn();
     const first = newestIdToken();
@@ -233,7 +233,7 @@ describe("the end of a session", () => {
     expect(await user.list("berlin", "ProtectedVM")).toBe("Unauthorized");
   });
 
-  test("signing out ends what is open and revokes the refresh token, so a stolen cookie ends with its token", async () => {
+  test("signing out closes open sockets and revokes the refresh token, so a stolen cookie expires with its token", async () => {
     api.onStream = () => () => undefined;
     const user = await signIn();
     const [here, there] = [user.copy(), user.copy(other.address)];
@@ -253,7 +253,7 @@ describe("the end of a session", () => {
     expect(there.cookies.size).toBe(0);
   });
 
-  test("a pasted token is kept for an hour, and what is open ends then", async () => {
+  test("the session of a pasted token lasts an hour, and its sockets are then closed", async () => {
     const startMs = Date.now();
     setClock(startMs);
     const user = await pasteToken();
@@ -333,7 +333,7 @@ describe("guards", () => {
     expect(canaryHeard).toEqual([]);
   });
 
-  test("answers are neither stored nor sniffed, and carry no header of the API server", async () => {
+  test("responses are neither cached nor sniffed, and carry no header of the API server", async () => {
     const review = { verb: "create", cluster: "berlin", kind: "SelfSubjectReview", spec: {} };
     const { status, headers } = await (await pasteToken()).ask("call", review);
     expect({ status, ...headers }).toMatchObject({
@@ -344,7 +344,7 @@ describe("guards", () => {
     expect(headers["set-cookie"]).toBeUndefined();
   });
 
-  test("a stream needs a session and a name, and ends with the code and the words of the operator", async () => {
+  test("a stream needs a session and a name, and ends with the operator's close code and reason", async () => {
     let openedCount = 0;
     api.onStream = () => (socket) => {
       openedCount += 1;
@@ -357,7 +357,7 @@ describe("guards", () => {
     expect(await awaitEnd(user.openStream(screen))).toEqual({ code: 4_001, says: "the guest runs on node-b now" });
   });
 
-  test("a stranger's socket, a message that is too long and a stream whose operator is silent are ended", async () => {
+  test("a socket is closed if it is unauthenticated, sends an oversized message, or its operator is silent", async () => {
     const user = await pasteToken();
     api.onStream = () => (socket) => {
       socket.pause();
@@ -369,7 +369,7 @@ describe("guards", () => {
     expect([tooLong?.code, broken?.code]).toEqual([1_009, 1_011]);
   });
 
-  test("a server stops while a screen is open", async () => {
+  test("a server stops while a VNC console is open", async () => {
     api.onStream = () => () => undefined;
     const stopping = await openReplica(await findFreePort());
     const stream = (await pasteToken()).copy(stopping.address).openStream(screen);
@@ -417,7 +417,7 @@ const chromium = findChromium();
       await page.getByRole("button", { name: "Go on" }).click();
       await page.getByRole("link", { name: "web", exact: true }).waitFor();
       expect([page.url(), await page.evaluate("document.cookie.includes('twinrun')")]).toEqual([wanted, false]);
-      // The next tab is opened after the token has ended.
+      // The next tab is opened after the token has expired.
       const { length } = provider.granted;
       setClock(Date.now() + 2 * ID_TOKEN_MS);
       const second = await context.newPage();

@@ -1,4 +1,4 @@
-/** What the console's forms and buttons send, in a real browser: the same as the command line, and in the right order. */
+/** The requests of the console's forms and buttons, in a real browser: the same as the CLI's, and in the right order. */
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { expect, test } from "@jest/globals";
@@ -20,7 +20,7 @@ async function confirm(page: Page, name: string): Promise<void> {
   await awaitNoDialog(page);
 }
 
-/** The requests that change something, or ask whether they could: method, plural, name. */
+/** The mutating requests, including dry runs: method, plural, name. */
 const listChanges = ({ requests }: PlayedApiServer): readonly string[] =>
   requests
     .filter(({ method, path }) => method !== "GET" && !path.includes("selfsubject"))
@@ -30,7 +30,7 @@ const listChanges = ({ requests }: PlayedApiServer): readonly string[] =>
     );
 
 describePages("tasks in the console", (browser) => {
-  test("a machine is protected only after doctor and the API server were asked, and against doctor only if forced", async () => {
+  test("a VM is protected only after doctor and a dry run, and despite a failed check only if forced", async () => {
     const { api } = browser();
     const { page, said } = await openState(browser(), "protect-to-mend");
     await see(page, "There is no volume billing-system in namespace shop.");
@@ -50,7 +50,7 @@ describePages("tasks in the console", (browser) => {
     expect(said).toEqual([]);
   });
 
-  test("a machine that runs is protected with the pause that is typed, if that is a possible one", async () => {
+  test("a running VM is protected with the entered pause limit, if that is valid", async () => {
     const { page, said } = await openState(browser(), "protect");
     await fill(page, "Longest pause of the move", "5");
     await press(page, "Check");
@@ -63,7 +63,7 @@ describePages("tasks in the console", (browser) => {
     expect([metadata.annotations, spec.liveProtection, ...said]).toEqual([undefined, { maxPauseMs: 800 }]);
   });
 
-  test("a machine that runs and was refused gets a longer pause, or its restart", async () => {
+  test("after a refused live protection, a longer pause or a restart can be allowed", async () => {
     const { page, said } = await openState(browser(), "live-refused");
     await confirm(page, "Allow a longer pause");
     await see(page, "It is tried again, with a pause of up to 1800 ms.");
@@ -75,7 +75,7 @@ describePages("tasks in the console", (browser) => {
     expect(said).toEqual([]);
   });
 
-  test("a machine is created and protected as its YAML says, and is not made twice when its protection is refused at first", async () => {
+  test("a VM is created and protected as in its YAML, and is not created twice if its protection is refused at first", async () => {
     const { api } = browser();
     const { page, said } = await browser().openPage("create", {}, ANSWER_REFUSED);
     await fillNewMachine(page);
@@ -98,7 +98,7 @@ describePages("tasks in the console", (browser) => {
     expect(said).toEqual([]);
   });
 
-  test("hardware is changed in four steps, and another tab can go on in between", async () => {
+  test("hardware is changed in four steps, and another tab can continue in between", async () => {
     const { api } = browser();
     const { spec } = parseProtectedVm(findSample(api, "ProtectedVM", "web"), "before");
     const first = await browser().openPage("machines/shop/web/change");
@@ -106,7 +106,7 @@ describePages("tasks in the console", (browser) => {
     await fill(first.page, "Size of disk orders", "200Gi");
     await fill(first.page, "Network of new card 1", "backup");
     await confirm(first.page, "End protection");
-    // The dialog goes with its form as soon as the task is noted, which may be before the protection is ended.
+    // The dialog unmounts with its form as soon as the task is saved, which may be before the protection is removed.
     await findOne(() => listChanges(api).includes("DELETE shop/protectedvms/web"));
     await first.close();
     const { page, said } = await browser().openPage("machines");
@@ -174,7 +174,7 @@ describePages("tasks in the console", (browser) => {
     });
   });
 
-  test("a recovered guest is sent back after its name was typed, and that is called off", async () => {
+  test("a failback starts after the VM's name is typed, and can be cancelled", async () => {
     const { api } = browser();
     const { page, said } = await openState(browser(), "points-return");
     const findWish = (): string | undefined =>
@@ -199,7 +199,7 @@ describePages("tasks in the console", (browser) => {
     expect(said).toEqual([]);
   });
 
-  test("a guest gets a policy, and is moved by the other cluster's form, which wants its name and records who asked", async () => {
+  test("a VM gets a policy, and is moved by the other cluster's form, which requires its name and records the requester", async () => {
     const { api } = browser();
     const { page, said } = await openState(browser(), "points-return");
     await confirm(page, "Send points");
@@ -226,7 +226,7 @@ describePages("tasks in the console", (browser) => {
 
   test("the report is saved for a spreadsheet, and a test is ended", async () => {
     const { page, said } = await openState(browser(), "recovery");
-    // The state waits for the policy, and the report is made of the machines.
+    // The state waits for the policy, and the report is built from the VMs.
     await page.getByRole("button", { name: "End the test" }).waitFor();
     const [download] = await Promise.all([page.waitForEvent("download"), press(page, "Save as CSV")]);
     const lines = readFileSync(await download.path(), "utf8")
@@ -244,7 +244,7 @@ describePages("tasks in the console", (browser) => {
   test("a support bundle is saved that tar reads, and no Secret was read for it", async () => {
     const { api } = browser();
     const { page, said } = await openState(browser(), "doctor-bundle");
-    // The page's own examination reads Secrets, so it has to be over.
+    // The page's own doctor run reads Secrets, so it must finish first.
     await see(page, /^Checked \w+ ago/);
     api.requests.length = 0;
     await page.getByLabel("Logs", { exact: true }).selectOption("The last hour");
@@ -287,7 +287,7 @@ describePages("tasks in the console", (browser) => {
     expect(said).toEqual([]);
   });
 
-  test("a guest is verified, paused and given another level, and each result replaces the one before", async () => {
+  test("a guest is verified, paused and given another mode, and each result replaces the one before", async () => {
     const { api } = browser();
     const { page, said } = await browser().openPage("machines/shop/web");
     await openMore(page);
@@ -321,7 +321,7 @@ describePages("tasks in the console", (browser) => {
     expect(said).toEqual([]);
   });
 
-  test("an incident is acknowledged, and a test message is sent", async () => {
+  test("an incident is acknowledged, and a test notification is sent", async () => {
     const commands: string[] = [];
     browser().api.onStream = (_kind, query) => (socket) => {
       commands.push(query.getAll("command").slice(2, -1).join(" "));

@@ -1,4 +1,4 @@
-/** Chromium before a console whose cluster has volumes, and the files that a user might have. */
+/** Test harness for transfers: Chromium, a console whose cluster has volumes, and a directory for the user's files. */
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -12,16 +12,16 @@ import { CHROMIUM_FLAGS } from "../fixtures/ui/chromium-flags.ts";
 import { PlayedVolumes } from "../fixtures/ui/fake-volumes.ts";
 
 const CLUSTER = "plant-berlin";
-/** The machine may have other things to do. */
+/** Generous, because the host may be busy. */
 const PATIENCE_MS = 120_000;
-/** Chromium itself says this while the console's server is away. */
+/** Chromium logs this while the console server is down. */
 const OF_A_BREAK = /^WebSocket connection to .* failed/;
 
 type Parts = { readonly directory: string; readonly cluster: PlayedVolumes; readonly context: BrowserContext };
 
 export class TransferBench {
   readonly cluster: PlayedVolumes;
-  /** Errors on the consoles of all tabs, among them violations of the policy. */
+  /** Errors on the consoles of all tabs, including CSP violations. */
   readonly said: string[] = [];
   readonly #directory: string;
   readonly #context: BrowserContext;
@@ -58,12 +58,12 @@ export class TransferBench {
     return join(this.#directory, name);
   }
 
-  /** Runs a program among the files, and returns what it printed. */
+  /** Runs a command in the files' directory, and returns its output. */
   run(program: string, ...args: readonly string[]): string {
     return execFileSync(program, args, { encoding: "utf8", cwd: this.#directory });
   }
 
-  /** The new server knows nothing of the one before it, like another replica. */
+  /** The new server shares no state with the previous one, like another replica. */
   async startServer(): Promise<void> {
     const transfers = { systemNamespace: "twinrun", ownImage: "docker.io/twinrun/twinrun" };
     this.#server = await ConsoleServer.open({

@@ -1,5 +1,5 @@
 /**
- * Takes the pictures of docs/guides/import-export.md: `make pictures`.
+ * Takes the screenshots for docs/guides/import-export.md: `make pictures`.
  *
  * usage: node test/console/transfer-pictures.ts DIRECTORY [all [dark] [WIDTH]]      `all` takes every state, as PNG
  */

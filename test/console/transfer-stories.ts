@@ -1,6 +1,6 @@
 /**
- * Imports and exports in a browser, by keyboard alone, with breaks, and with the bytes compared at the end. Each story shows every
- * state that it passes to its caller, who checks the state or takes its picture.
+ * Import and export scenarios in a browser: keyboard only, with interruptions, and with a byte comparison at the end.
+ * Each scenario reports every state to its caller, which checks it or takes a screenshot.
  */
 import assert from "node:assert/strict";
 import { createHash, randomBytes } from "node:crypto";
@@ -34,7 +34,6 @@ const see = (page: Page, text: string | RegExp): Promise<void> =>
 const button = (page: Page, name: string): Locator => page.getByRole("button", { name, exact: true });
 const field = (page: Page, label: string): Locator => page.getByLabel(label, { exact: true });
 
-/** Goes there with the Tab key. */
 async function reach(target: Locator): Promise<void> {
   await target.waitFor();
   for (let presses = 0; (await target.and(target.page().locator(":focus")).count()) === 0; presses += 1) {
@@ -53,7 +52,7 @@ async function type(target: Locator, text: string): Promise<void> {
   await target.page().keyboard.insertText(text);
 }
 
-/** The dialog for files is the system's, which Playwright plays. */
+/** The file picker is a system dialog, so Playwright sets the files directly. */
 async function choose(page: Page, ...paths: readonly string[]): Promise<void> {
   await reach(field(page, "Files"));
   await field(page, "Files").setInputFiles([...paths]);
@@ -184,7 +183,7 @@ const importOthers: Story = async (bench, show) => {
   await press(button(page, "Import cut"));
   await see(page, /cut.qcow2: it is cut off or damaged/);
   await show("import-failed", page);
-  assert.ok(!cluster.listNames("persistentvolumeclaims").includes("cut-disk"), "nothing is made for a damaged file");
+  assert.ok(!cluster.listNames("persistentvolumeclaims").includes("cut-disk"), "nothing is created for a damaged file");
 
   await press(button(page, "Back to the form"));
   await choose(page, bench.file(isoName));
@@ -302,7 +301,7 @@ const exportAll: Story = async (bench, show) => {
 };
 
 export const transferStories: Readonly<Record<string, Story>> = {
-  "an OVA is imported over a broken connection and a closed tab, and protected": importOva,
+  "an OVA is imported across a broken connection and a closed tab, and protected": importOva,
   "images that cannot be trusted are refused, and an ISO becomes a volume": importOthers,
-  "a running guest is exported over a stop and a closed tab, as OVA, qcow2 and raw": exportAll,
+  "a running guest is exported across a stop and a closed tab, as OVA, qcow2 and raw": exportAll,
 };

@@ -1,4 +1,4 @@
-/** The stories of import and export as tests. No state may have a console error, a violation of the policy or a finding of axe. */
+/** Runs the import and export scenarios as tests. No state may have a console error, a CSP violation or an axe finding. */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { type Page } from "playwright-core";
 import { findChromium, listDefects } from "./console-browser.ts";
@@ -6,7 +6,7 @@ import { TransferBench } from "./transfer-bench.ts";
 import { transferStories } from "./transfer-stories.ts";
 
 const STORY_MS_MAX = 300_000;
-/** Between them these have every part that the pages are made of. */
+/** Together these states cover every component of the pages. */
 const QUICK_STATES = ["import", "import-waiting", "import-iso", "export-done"];
 
 async function listDefectsOfLooks(page: Page): Promise<readonly string[]> {
@@ -21,7 +21,7 @@ async function listDefectsOfLooks(page: Page): Promise<readonly string[]> {
   return Object.entries({ light, dark, narrow }).flatMap(([look, found]) => found.map((each) => `${look}: ${each}`));
 }
 
-/** `all` looks at every state light, dark and on a phone; `quick` at a few of them, light. */
+/** `all` checks every state in the light, dark and phone layouts; `quick` checks a few, in the light theme. */
 export function describeTransferPages(depth: "quick" | "all"): void {
   const chromium = findChromium();
   if (chromium === undefined) {

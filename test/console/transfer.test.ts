@@ -1,4 +1,4 @@
-/** Import and export in a real browser. The shard console-states looks at all their states, in every look. */
+/** Import and export in a real browser. The console-states shard checks all of their states, in every layout. */
 import { describeTransferPages } from "./transfer-suite.ts";
 
 describeTransferPages("quick");

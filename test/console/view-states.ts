@@ -1,4 +1,4 @@
-/** More states of the pages: other clusters, the details and events of a machine, and pages that cannot see their objects. */
+/** More states of the pages: other clusters, the details and events of a VM, and pages that cannot see their objects. */
 import { type Page } from "playwright-core";
 import { type PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import type { PageState } from "./page-states.ts";

@@ -1,4 +1,4 @@
-/** What the pages tell of machines, nodes and other clusters, and that they give no all-clear for what they cannot see. */
+/** The views of VMs, nodes and other clusters. They must not report as healthy what they cannot see. */
 import { expect, test } from "@jest/globals";
 import { type Page } from "playwright-core";
 import { ANSWER_REFUSED, awaitNoDialog, findOne, listDefects } from "./console-browser.ts";
@@ -10,7 +10,7 @@ import { playWatchdog } from "./sample-installation.ts";
 const NOT_KNOWN = "How it is now, nobody can say from here.";
 const now = () => ({ nowMs: Date.now() });
 const readSentence = (page: Page): Promise<string> => page.locator(".tw-head__sentence").innerText();
-/** The watches of a page end one by one, so its notice may come before its sentence. */
+/** A page's watches end one by one, so its alert may appear before its summary changes. */
 const awaitNotKnown = (page: Page): Promise<void> =>
   page.locator(".tw-head__sentence", { hasText: NOT_KNOWN }).filter({ visible: true }).waitFor();
 const go = (page: Page, name: string): Promise<void> =>
@@ -25,7 +25,7 @@ async function visit(page: Page, name: string): Promise<void> {
 }
 
 describePages("what the console's pages tell", (browser) => {
-  test("a page that may not see the machines gives no all-clear, and does not load for ever", async () => {
+  test("a page that may not see the VMs gives no all-clear, and does not load for ever", async () => {
     browser().api.forbidden.add("protectedvms").add("events");
     const { page } = await browser().openPage("machines");
     for (const name of ["Virtual machines", "Faults", "Recovery", "Activity"]) {
@@ -39,7 +39,7 @@ describePages("what the console's pages tell", (browser) => {
     expect(await page.getByText("No guest would stop").count()).toBe(0);
   });
 
-  test("the last hour is drawn also on a page that was opened before the machine ran", async () => {
+  test("the last hour is drawn also on a page that was opened before the VM ran", async () => {
     const { api } = browser();
     const web = findSample(api, "ProtectedVM", "web");
     api.put({ ...web, status: {} } as typeof web);
@@ -50,7 +50,7 @@ describePages("what the console's pages tell", (browser) => {
     await page.locator(".tw-hour svg").first().waitFor();
   });
 
-  test("an all-clear is taken back when the API server goes away", async () => {
+  test("an all-clear is withdrawn when the API server becomes unreachable", async () => {
     const second = await browser().openSecondApi();
     const { page } = await browser().openPage("machines");
     await page.getByLabel("Cluster", { exact: true }).selectOption("plant-hamburg");
@@ -67,10 +67,10 @@ describePages("what the console's pages tell", (browser) => {
     }
   });
 
-  test("a guest that needs somebody is seen from another cluster, which is asked only once the user has opened it", async () => {
+  test("a VM that needs attention is visible from another cluster, which is queried only once the user has opened it", async () => {
     const second = await browser().openSecondApi();
     second.put(...buildManyVms(3, now()));
-    // The frame asks the closed cluster for the user's name.
+    // The page shell requests the user's name from the stopped cluster.
     const { page, said } = await browser().openPage("machines", {}, ANSWER_REFUSED);
     const others = findOthers(page);
     await others.getByText("Not watched.").waitFor();
@@ -91,7 +91,7 @@ describePages("what the console's pages tell", (browser) => {
     expect([...said, ...(await listDefects(page))]).toEqual([]);
   });
 
-  test("a cluster without machines shows the others too, and one that refuses the credentials needs a sign-in", async () => {
+  test("a cluster without VMs shows the others too, and one that refuses the credentials needs a sign-in", async () => {
     browser().api.clear();
     const second = await browser().openSecondApi();
     second.put(...buildSampleCluster(now()));
@@ -102,7 +102,7 @@ describePages("what the console's pages tell", (browser) => {
     await findOthers(page).locator(".tw-cluster--unseen", { hasText: "Needs a sign-in." }).waitFor();
   });
 
-  test("the added latency is drawn as its figures come, and they say how old they are", async () => {
+  test("the added latency is plotted as metrics arrive, and their age is shown", async () => {
     const { page, said } = await browser().openPage("machines/shop/web");
     await see(page, "added latency since this page was opened");
     await see(page, "your limit, 50 ms");
@@ -138,7 +138,7 @@ describePages("what the console's pages tell", (browser) => {
     );
   });
 
-  test("the details of a machine have the fields of describe, and the agents' reports for those who may see them", async () => {
+  test("the details of a VM have the fields of describe, and the agents' reports for those who may see them", async () => {
     const { api } = browser();
     api.put(...buildPairOfWeb(now()));
     changeSample(api, "ProtectedVM", "web", { spec: { failover: { group: "tills" } } });
@@ -159,7 +159,7 @@ describePages("what the console's pages tell", (browser) => {
     await see(page, /^Not shown: .*guestpairs/);
   });
 
-  test("events are found by name, and one machine has those of its instances and its GuestPair that the user may see", async () => {
+  test("events are found by name, and a single VM includes those of its VMIs and its GuestPair that the user may see", async () => {
     const { api } = browser();
     api.admit = ({ path }) => (path.includes("/namespaces/twinrun/events") ? "not for tenants" : undefined);
     api.put(...buildPairOfWeb(now()));
@@ -210,7 +210,7 @@ describePages("what the console's pages tell", (browser) => {
     expect(await readSentence(page)).toBe(NOT_KNOWN);
   });
 
-  test("a node names its guests and tells of its agent", async () => {
+  test("a node lists its VMs and the state of its agent", async () => {
     const { api } = browser();
     api.put(...buildPairOfWeb(now()));
     const { page, said } = await browser().openPage("nodes");
