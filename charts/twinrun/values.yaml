@@ -97,7 +97,7 @@ guests:
 operator:
   # Number of operator pods. One is the leader.
   replicas: 2
-  # Log level: debug, info, warn or error.
+  # Log level: debug, info, warn, error or silent.
   logLevel: info
   # Groups that may read the operator's Lease. For users who cannot read it, the CLI and the console show every VM as Unknown.
   leaseReaderGroups: ["system:authenticated"]
@@ -154,7 +154,7 @@ probing:
 
 # The agent runs on every node, with one replication engine for each VM replica.
 agent:
-  # Log level: debug, info, warn or error.
+  # Log level: debug, info, warn, error or silent.
   logLevel: info
   # Host port for heartbeats between agents, on every replication link.
   heartbeatPort: 7001
@@ -219,7 +219,7 @@ quorum:
   # to 2 with lease, for two-node clusters.
   # replicas: 3
 
-  # Log level: debug, info, warn or error.
+  # Log level: debug, info, warn, error or silent.
   logLevel: info
   # Additional quorum servers outside the cluster, such as at a witness site, as HOST:PORT.
   externalEndpoints: []
@@ -365,7 +365,7 @@ vault:
     digest: ""
     # Image pull policy.
     pullPolicy: IfNotPresent
-  # Log level: debug, info, warn or error.
+  # Log level: debug, info, warn, error or silent.
   logLevel: info
   # Requests and limits.
   resources:
@@ -415,7 +415,7 @@ watchdog:
   details: false
   # URL of the incident runbooks that notifications link to.
   runbookUrl: https://github.com/twinrun/twinrun/blob/main/docs/guides/monitoring/alerting.md
-  # Log level: debug, info, warn or error.
+  # Log level: debug, info, warn, error or silent.
   logLevel: info
   # Requests and limits.
   resources:
@@ -484,7 +484,7 @@ console:
     nodePort: 0
     # Service annotations.
     annotations: {}
-  # Log level: debug, info, warn or error.
+  # Log level: debug, info, warn, error or silent.
   logLevel: info
   # Requests and limits.
   resources:

@@ -7,6 +7,11 @@ import { customResources } from "../../src/api/custom-resources.ts";
 
 const root = join(import.meta.dirname, "../..");
 const chartPath = join(root, "charts/twinrun");
+const alerts = parse(readFileSync(join(chartPath, "files/alerts.yaml"), "utf8")) as {
+  readonly alert: string;
+  readonly expr: string;
+  readonly summary: string;
+}[];
 
 describe("the files of the chart", () => {
   test("its CRDs are those of crds/ (make generate)", () => {
@@ -26,7 +31,7 @@ describe("the files of the chart", () => {
     expect(JSON.stringify(chart["annotations"])).toContain(`twinrun/twinrun:${version}`);
   });
 
-  test("alerts and dashboard name metrics that there are, and every alert has its section in README.md", () => {
+  test("alerts and dashboard use only metrics that exist", () => {
     const known = new Set(
       [
         "agent/agent",
@@ -41,17 +46,20 @@ describe("the files of the chart", () => {
         ),
       ),
     );
-    const alerts = parse(readFileSync(join(chartPath, "files/alerts.yaml"), "utf8")) as {
-      readonly alert: string;
-      readonly expr: string;
-      readonly summary: string;
-    }[];
     const dashboard = readFileSync(join(chartPath, "files/dashboard.json"), "utf8");
     const text = [dashboard, ...alerts.flatMap(({ expr, summary }) => [expr, summary])].join("\n");
     const named = [...text.matchAll(/twinrun_[a-z_]+/g)].map(([name]) => name.replace(/(?<=_seconds)_bucket$/, ""));
     expect(named.length).toBeGreaterThan(20);
     expect(named.filter((name) => !known.has(name))).toEqual([]);
+  });
+
+  test("every alert has a runbook, and a pointer to it at the README anchor that installed alerts link to", () => {
     const readme = readFileSync(join(chartPath, "README.md"), "utf8");
-    expect(alerts.map(({ alert }) => alert).filter((alert) => !readme.includes(`### ${alert}\n`))).toEqual([]);
+    const runbooks = readFileSync(join(root, "docs/troubleshooting/alerts.md"), "utf8");
+    const names = alerts.map(({ alert }) => alert);
+    const pointer = (name: string): string =>
+      `### ${name}\n\n[Runbook](../../docs/troubleshooting/alerts.md#${name.toLowerCase()})\n`;
+    expect(names.filter((name) => !readme.includes(pointer(name)))).toEqual([]);
+    expect(runbooks.match(/(?<=^### )\w+(?=\n\n[^#\n])/gm)?.toSorted()).toEqual(names.toSorted());
   });
 });
