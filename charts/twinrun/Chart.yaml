@@ -1,10 +1,10 @@
 apiVersion: v2
 name: twinrun
-description: Keeps a virtual machine of KubeVirt running when the server under it dies.
+description: Keeps a KubeVirt virtual machine running when its server fails.
 type: application
 version: 0.2.0
 appVersion: 0.2.0
-# Tokens of pods name their node since 1.32; the policies and the certificates of agents rest on it.
+# Pod tokens include the node name since 1.32. Admission policies and agent certificates depend on this.
 kubeVersion: ">=1.32.0-0"
 keywords: [kubevirt, fault tolerance, high availability, virtual machine, replication]
 annotations:
@@ -27,22 +27,22 @@ annotations:
       version: v1alpha1
       name: protectedvms.twinrun.dev
       displayName: Protected VM
-      description: A virtual machine and the level of availability its owner asks for.
+      description: A virtual machine and its protection mode.
     - kind: SplitSitePair
       version: v1alpha1
       name: splitsitepairs.twinrun.dev
       displayName: Split-site pair
-      description: Two sites, each with one side of every guest placed by it.
+      description: Two sites that each host one replica of a VM.
     - kind: DRPolicy
       version: v1alpha1
       name: drpolicies.twinrun.dev
       displayName: Disaster recovery policy
-      description: Where recovery points of guests go, and how new the newest one has to be.
+      description: The target vault and the recovery point objective (RPO) of VMs.
     - kind: GuestPair
       version: v1alpha1
       name: guestpairs.twinrun.dev
       displayName: Guest pair
-      description: A protected guest as its two agents need it; written by Twinrun, not by people.
+      description: Internal state of a protected VM, shared by the operator and two agents.
   artifacthub.io/crdsExamples: |
     - apiVersion: twinrun.dev/v1alpha1
       kind: ProtectedVM

@@ -215,7 +215,7 @@ quorum:
   # Storage for quorum records. etcd needs three nodes, and failover works without the API server. lease uses Lease objects, and
   # failover is blocked while the API server is down.
   store: etcd
-  # Number of quorum pods, each on a different node. Defaults to 3 with etcd, so that one survives the loss of any two nodes, and
+  # Number of quorum pods, each on a different node. Defaults to 3 with etcd, so that a pod survives the loss of any two nodes, and
   # to 2 with lease, for two-node clusters.
   # replicas: 3
 

@@ -1,18 +1,17 @@
-# kubectl patch configmap argocd-cm --namespace argocd --patch-file config/argocd/argocd-cm.yaml
-#
-# How Argo CD sees what Twinrun's objects say of themselves: it does not read conditions of kinds it does not know.
+# Health checks for Twinrun's resources. Argo CD ignores the conditions of unknown kinds. To install them:
+#   kubectl patch configmap argocd-cm --namespace argocd --patch-file config/argocd/argocd-cm.yaml
 data:
   resource.customizations.health.twinrun.dev_ProtectedVM: |
-    local health = { status = "Progressing", message = "the operator has not looked at it yet" }
+    local health = { status = "Progressing", message = "waiting for the operator" }
     if obj.metadata.deletionTimestamp ~= nil then
-      health.message = "the pair is being taken apart"
+      health.message = "deletion is in progress"
       return health
     end
     if obj.status == nil or obj.status.conditions == nil then
       return health
     end
     if obj.status.observedGeneration ~= nil and obj.status.observedGeneration ~= obj.metadata.generation then
-      health.message = "the operator has not looked at the newest spec yet"
+      health.message = "waiting for the operator to reconcile the latest spec"
       return health
     end
     local conditions = {}
@@ -44,7 +43,7 @@ data:
       end
       if side.role == "primary" then
         local isProtected = side.state == "protected"
-        health = { status = isProtected and "Healthy" or "Progressing", message = side.node .. " runs it: " .. side.state }
+        health = { status = isProtected and "Healthy" or "Progressing", message = side.node .. " is the primary: " .. side.state }
       end
     end
     return health

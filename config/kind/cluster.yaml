@@ -1,7 +1,6 @@
-# kind create cluster --config config/kind/cluster.yaml
-#
-# Three nodes, so that the quorum's etcd has one of its own each; then KubeVirt (useEmulation where there is no /dev/kvm), then the
-# chart.
+# A three-node cluster, with one node for each etcd member:
+#   kind create cluster --config config/kind/cluster.yaml
+# Then install KubeVirt (with useEmulation if there is no /dev/kvm) and the chart.
 kind: Cluster
 apiVersion: kind.x-k8s.io/v1alpha4
 name: twinrun

@@ -1,4 +1,4 @@
-# One host's agent (host-a here). On host-b: node, tls paths and nothing else differ.
+# Agent configuration for host-a. On host-b, change only the node name and the TLS paths.
 node: host-a
 runDirectory: /run/twinrun
 assignments: /etc/twinrun/assignments.yaml
@@ -10,8 +10,8 @@ tls:
   caPath: /etc/twinrun/pki/ca.crt
 shim: /opt/twinrun/node_modules/twinrun/build/twinrun-shim.so
 heartbeatPort: 7401
-# Interfaces over which clients reach the guests; while one is down, guests go to the peer:
+# Interfaces that carry client traffic. If one goes down, VMs switch over:
 # uplinks: [eth1]
-# Guests go to the peer when hardware predicts a failure; what is known of the hardware outlives a boot in the state directory:
+# Switch VMs over when a hardware failure is predicted. The state directory preserves hardware history across reboots:
 # hardware: { policy: Move, ignore: [] }
 # stateDirectory: /var/lib/twinrun

@@ -1,4 +1,4 @@
-# The guests of host-a. On host-b: peerNode is host-a, localHost and peerHost change places.
+# The VMs of host-a. On host-b, set peerNode to host-a, and swap localHost and peerHost.
 guests:
   - guest: web
     peerNode: host-b

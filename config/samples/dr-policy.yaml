@@ -1,9 +1,7 @@
-# A vault at another site that keeps recovery points. A guest that names this policy sends its points there:
-#
+# Replicates recovery points to a vault at another site. Reference this policy in a ProtectedVM:
 #   disasterRecovery:
 #     policyRef: { name: far-away }
-#
-# docs/guides/dr/replicate.md says how to make the Secret.
+# To create the Secret, see docs/guides/dr/replicate.md.
 apiVersion: twinrun.dev/v1alpha1
 kind: DRPolicy
 metadata:
@@ -15,15 +13,15 @@ spec:
   # Without this list, every namespace may use the policy.
   # allowedNamespaces: [shop]
   recoveryPointObjectiveSeconds: 60
-  # For one point an hour the agent in the guest freezes its file systems. Crash: for none.
+  # The guest agent freezes the file systems for one point per hour. Crash never freezes them.
   consistency: Application
-  # 2 MiB/s while people work, 10 MiB/s otherwise.
+  # 2 MiB/s during business hours, 10 MiB/s otherwise.
   bandwidth:
     mibPerSecond: 10
     hours:
       - { from: "08:00", to: "18:00", mibPerSecond: 2 }
   timeZone: Europe/Berlin
-  # Every 15 minutes a point from which a guest goes on instead of booting.
+  # Include memory every 15 minutes, so that a VM can resume instead of booting.
   memory: { everyMinutes: 15 }
-  # Asks the vault to boot a point of each guest every day.
+  # Request a daily boot test of each VM at the vault.
   tests: { everyDays: 1 }

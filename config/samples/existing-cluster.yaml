@@ -1,11 +1,11 @@
-# For `make demo CLUSTER=existing`: a guest that answers numbered lines, and a pod with a client, on a cluster with KubeVirt
-# and Multus. Adapt before use: the network, the addresses, the storage. A copy elsewhere is named by GUEST=FILE.
+# A test VM and client pod for `make demo CLUSTER=existing`, on a cluster with KubeVirt and Multus.
+# Copy this file, adapt the network, addresses and storage, and pass the copy as GUEST=FILE.
 apiVersion: v1
 kind: Namespace
 metadata:
   name: twinrun-demo
 ---
-# A layer-2 network that all nodes of the guest and the client's reach. Here a bridge br1 that every node has.
+# A layer-2 network for the VM and the client. This example needs a bridge br1 on every node.
 apiVersion: k8s.cni.cncf.io/v1
 kind: NetworkAttachmentDefinition
 metadata:

@@ -1,5 +1,5 @@
-# A guest whose shop and database are probed: docs/guides/monitoring/probes.md. The VirtualMachine web is there already; if it runs, it is
-# protected without a restart (docs/guides/protect.md).
+# Protects the existing VirtualMachine web (docs/guides/protect.md), and probes its web service and database
+# (docs/guides/monitoring/probes.md).
 apiVersion: twinrun.dev/v1alpha1
 kind: ProtectedVM
 metadata:
@@ -22,5 +22,5 @@ spec:
     dependsOn:
       - protectedVm: ledger
       - service: payments
-    network: { name: lan, attachment: lan-probers } # only if the guest's own attachment gives pods no address
+    network: { name: lan, attachment: lan-probers } # only if the VM's own attachment gives pods no address
     notify: { team: payments }

@@ -1,5 +1,5 @@
-# A guest with one disk that survives the loss of either of two nodes. What is left out has a default; see
-# `kubectl explain protectedvm.spec`.
+# A single-disk VM that survives the loss of either node. For omitted fields and their defaults, run `kubectl explain
+# protectedvm.spec`.
 apiVersion: twinrun.dev/v1alpha1
 kind: ProtectedVM
 metadata:
@@ -8,7 +8,7 @@ metadata:
 spec:
   mode: FaultTolerant
   placement:
-    nodes: [node-a, node-b] # it starts on the first
+    nodes: [node-a, node-b] # the VM starts on the first node
   virtualMachineTemplate:
     spec:
       dataVolumeTemplates:
@@ -28,7 +28,7 @@ spec:
                 - name: system
                   disk: { bus: virtio }
               interfaces:
-                # On a layer-2 network that both nodes reach: its connections move with the guest.
+                # A layer-2 network on both nodes, so that connections survive a failover.
                 - name: lan
                   bridge: {}
                   macAddress: 02:00:00:00:00:01

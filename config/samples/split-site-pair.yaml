@@ -1,9 +1,7 @@
-# Two buildings. A guest that names this pair gets one side in each:
-#
+# Two sites, such as two buildings. A VM that references this pair gets one replica at each:
 #   placement:
 #     splitSitePairRef: { name: campus }
-#
-# Put the quorum at a third place (chart values quorum.nodeSelector), or the loss of one building may take it along.
+# Run the quorum at a third, witness site (chart value quorum.nodeSelector), so that it survives the loss of either site.
 apiVersion: twinrun.dev/v1alpha1
 kind: SplitSitePair
 metadata:

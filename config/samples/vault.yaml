@@ -1,4 +1,4 @@
-# A vault that keeps the recovery points of one site. src/recovery/api/vault-config.ts explains every field.
+# A vault for the recovery points of one site. See docs/reference/config-files.md for all fields.
 listen: { host: 0.0.0.0, port: 7443 }
 directory: /var/lib/twinrun-vault
 tls:

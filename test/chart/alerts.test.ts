@@ -109,11 +109,11 @@ const isDown: Series = Object.fromEntries(guests.map((guest) => [running(guest),
 
 const lost = (node: Node): Alert => ({
   labels: { node },
-  summary: `${node} is lost. Guests with a side there: 10.`,
+  summary: `${node} is lost. Affected VMs: 10.`,
 });
 const stopped = guests.map((guest): Alert => ({
   labels: { namespace: "shop", name: guest, guest, node: "node-a" },
-  summary: `No node runs guest ${guest}. It ran on node-a last.`,
+  summary: `VM ${guest} is not running. It last ran on node-a.`,
 }));
 
 const ofNodes: readonly AlertCase[] = [
@@ -137,7 +137,8 @@ const ofNodes: readonly AlertCase[] = [
       TwinrunOperatorMissing: [
         {
           labels: {},
-          summary: "No operator of Twinrun leads: what is protected stays so, and nothing is protected anew.",
+          summary:
+            "The Twinrun operator has no leader: protected VMs can still fail over, but no new standby is created.",
         },
       ],
     },
@@ -162,14 +163,14 @@ const ofNodes: readonly AlertCase[] = [
       TwinrunAllAgentsMissing: [
         {
           labels: {},
-          summary:
-            "No agent of Twinrun gives figures: either all their nodes are lost, or Prometheus does not reach them.",
+          summary: "No Twinrun agent can be scraped: all nodes are down, or Prometheus cannot reach them.",
         },
       ],
       TwinrunOperatorMissing: [
         {
           labels: {},
-          summary: "No operator of Twinrun leads: what is protected stays so, and nothing is protected anew.",
+          summary:
+            "The Twinrun operator has no leader: protected VMs can still fail over, but no new standby is created.",
         },
       ],
     },
@@ -207,7 +208,7 @@ const ofNodes: readonly AlertCase[] = [
       TwinrunAgentMissing: [
         {
           labels: { node: "node-a" },
-          summary: "The agent on node-a gives no figures: guests of this node may be unprotected.",
+          summary: "The agent on node-a cannot be scraped: VMs on this node may be unprotected.",
         },
       ],
     },
@@ -225,31 +226,31 @@ const ofOne: readonly OneAlert[] = [
       [condition("node-b", guest, "InSync", "True")]: ends,
     },
     labels: { guest, node: "node-a" },
-    says: "Guest guest-3 runs on node-a without a standby that could take over.",
+    says: "VM guest-3 runs on node-a without a standby in sync.",
   },
   {
     alert: "TwinrunGuestNotRunning",
     series: { [role("node-a", guest, "primary")]: ends, [running(guest)]: ends },
     labels: { namespace: "shop", name: guest, guest, node: "node-a" },
-    says: "No node runs guest guest-3. It ran on node-a last.",
+    says: "VM guest-3 is not running. It last ran on node-a.",
   },
   {
     alert: "TwinrunQuorumUnreachable",
     series: Object.fromEntries(guests.map((each) => [condition("node-b", each, "QuorumReachable", "False"), begins])),
     labels: { node: "node-b" },
-    says: "node-b does not reach the quorum: no failover is possible. Guests with a side there: 10.",
+    says: "node-b cannot reach the quorum, so failover is blocked. Affected VMs: 10.",
   },
   {
     alert: "TwinrunLatencyBoundExceeded",
     series: { [condition("node-a", guest, "LatencyWithinBound", "False")]: begins },
     labels: { guest, node: "node-a" },
-    says: "Packets of guest guest-3 on node-a wait longer than its ProtectedVM allows.",
+    says: "The added latency of VM guest-3 on node-a exceeds its limit.",
   },
   {
     alert: "TwinrunGuestHeldToShare",
     series: { [ofAgent("node-a", "twinrun_link_share_used_up", { guest })]: begins },
     labels: { guest, node: "node-a" },
-    says: "Guest guest-3 changes more than its share of the links of node-a carries, and is slowed down.",
+    says: "VM guest-3 is throttled to its share of the replication bandwidth on node-a.",
   },
   {
     alert: "TwinrunDiskFailed",
@@ -258,7 +259,7 @@ const ofOne: readonly OneAlert[] = [
       [ofAgent("node-b", "twinrun_component_state", { guest, component: "disk/root", state: "OutOfService" })]: begins,
     },
     labels: { guest, node: "node-b" },
-    says: "A disk of guest guest-3 on node-b failed.",
+    says: "A disk of VM guest-3 on node-b failed.",
   },
   {
     alert: "TwinrunStandbyDiffered",
@@ -272,7 +273,7 @@ const ofOne: readonly OneAlert[] = [
       })]: "_x9 1x50",
     },
     labels: { guest, node: "node-b" },
-    says: "The standby of guest guest-3 on node-b differed from the guest; the differences were copied again.",
+    says: "The standby of VM guest-3 on node-b differed from the primary and was repaired.",
   },
   {
     alert: "TwinrunComponentOutOfService",
@@ -280,7 +281,7 @@ const ofOne: readonly OneAlert[] = [
       [ofAgent("node-a", "twinrun_component_state", { guest, component: "qemu", state: "OutOfService" })]: begins,
     },
     labels: { guest, node: "node-a", component: "qemu" },
-    says: "qemu of node-a is out of service for guest guest-3.",
+    says: "qemu of node-a is out of service for VM guest-3.",
   },
   {
     alert: "TwinrunComponentIsolated",
@@ -293,7 +294,7 @@ const ofOne: readonly OneAlert[] = [
       })]: "_x9 1x50",
     },
     labels: { namespace: "shop", name: "orders", node: "node-a", component: "disk/root" },
-    says: "disk/root of node-a failed again and again. Until a person clears it, it is not used by shop/orders.",
+    says: "disk/root of node-a failed repeatedly and is isolated until you clear the fault. Affected VMs: shop/orders.",
   },
   {
     alert: "TwinrunComponentIsolated",
@@ -304,9 +305,7 @@ const ofOne: readonly OneAlert[] = [
       }),
     ),
     labels: { node: "node-a", component: "host" },
-    says:
-      "host of node-a failed again and again. Until a person clears it, it is not used by the guests that this has " +
-      "hit: 10.",
+    says: "host of node-a failed repeatedly and is isolated until you clear the fault. Affected VMs: 10.",
   },
   {
     alert: "TwinrunReplicationLinkDown",
@@ -318,7 +317,7 @@ const ofOne: readonly OneAlert[] = [
     alert: "TwinrunUplinkDown",
     series: { [ofAgent("node-b", "twinrun_node_uplink_up", { uplink: "eth0" })]: ends },
     labels: { instance: "node-b:9443", node: "node-b", uplink: "eth0" },
-    says: "Uplink eth0 of node-b is down: guests of this node move to their other nodes.",
+    says: "Uplink eth0 of node-b is down: its VMs switch over.",
   },
   {
     alert: "TwinrunHardwareFailing",
@@ -350,31 +349,31 @@ const ofOne: readonly OneAlert[] = [
     alert: "TwinrunTakeover",
     series: { [ofAgent("node-b", "twinrun_takeovers_total", { guest })]: begins },
     labels: { guest, node: "node-b" },
-    says: "node-b has taken guest guest-3 over within the last ten minutes.",
+    says: "VM guest-3 failed over to node-b within the last ten minutes.",
   },
   {
     alert: "TwinrunRecoveryPointLate",
     series: { [ofOperator("twinrun_recovery_point_fresh", ofRecovery(guest))]: ends },
     labels: ofRecovery(guest),
-    says: "The newest recovery point of shop/guest-3 is older than DRPolicy far-away allows.",
+    says: "The newest recovery point of shop/guest-3 is older than the RPO of DRPolicy far-away.",
   },
   {
     alert: "TwinrunRecoveryCopyLate",
     series: { [nameSeries("twinrun_vault_guest_copy_late", { job: "twinrun/twinrun-vault", ...ofCopy })]: begins },
     labels: ofCopy,
-    says: "Recovery points of shop/web from site hamburg do not get into the S3 store.",
+    says: "Recovery points of shop/web from site hamburg are overdue for their S3 copy.",
   },
   {
     alert: "TwinrunVaultPointLate",
     series: { [nameSeries("twinrun_vault_guest_late", ofCopy)]: begins },
     labels: ofCopy,
-    says: "The vault gets no recovery points of shop/web from site hamburg in time.",
+    says: "The vault reports a missed RPO for shop/web from site hamburg.",
   },
   {
     alert: "TwinrunRecoveryTestNotPassed",
     series: { [nameSeries("twinrun_vault_guest_test_passed", ofCopy)]: ends },
     labels: ofCopy,
-    says: "Guest shop/web from site hamburg was not seen to start in its last test.",
+    says: "VM shop/web from site hamburg did not pass its last recovery test.",
   },
   {
     alert: "TwinrunRecoveryPointsDamaged",
@@ -386,7 +385,7 @@ const ofOne: readonly OneAlert[] = [
     alert: "TwinrunUnusualChange",
     series: { [nameSeries("twinrun_vault_guest_unusual_change", ofCopy)]: begins },
     labels: ofCopy,
-    says: "Guest shop/web from site hamburg writes far more incompressible data than usual.",
+    says: "VM shop/web from site hamburg writes far more incompressible data than usual.",
   },
   {
     alert: "TwinrunRecoveryClockSkew",
@@ -401,7 +400,7 @@ const ofOne: readonly OneAlert[] = [
       [ofOperator("twinrun_recovery_target_reachable", { policy: "far-away" })]: ends,
     },
     labels: { policy: "far-away" },
-    says: "The vault of DRPolicy far-away is not reached: its guests get no new recovery points.",
+    says: "The vault of DRPolicy far-away is unreachable: its VMs get no new recovery points.",
   },
   {
     alert: "TwinrunGuestSuperseded",
@@ -410,13 +409,13 @@ const ofOne: readonly OneAlert[] = [
       [ofOperator("twinrun_recovery_superseded", ofRecovery(guest))]: begins,
     },
     labels: ofRecovery(guest),
-    says: "Guest shop/guest-3 was started at another site from its recovery points.",
+    says: "VM shop/guest-3 was started at another site from its recovery points.",
   },
   {
     alert: "TwinrunEngineRestarts",
     series: { [ofAgent("node-b", "twinrun_engine_ends_total", { guest, reason: "crashed" })]: "0x9 1+1x50" },
     labels: { guest, node: "node-b" },
-    says: "The engine of guest guest-3 on node-b ends again and again.",
+    says: "The engine of VM guest-3 on node-b is restarting repeatedly.",
   },
   {
     alert: "TwinrunCertificateExpiring",
@@ -433,7 +432,7 @@ const ofOne: readonly OneAlert[] = [
     alert: "TwinrunWatchdogUnreached",
     series: { [ofAgent("node-b", "twinrun_watchdog_reached", { watchdog: "third:7700" })]: ends },
     labels: { node: "node-b", watchdog: "third:7700" },
-    says: "The agent on node-b does not reach the watchdog at third:7700.",
+    says: "The agent on node-b cannot reach the watchdog at third:7700.",
   },
   {
     alert: "TwinrunWatchdogUnheard",
@@ -442,7 +441,7 @@ const ofOne: readonly OneAlert[] = [
       [nameSeries("twinrun_watchdog_notifications_total", { result: "failed" })]: "0x9 1+1x50",
     },
     labels: {},
-    says: "Nobody takes what the watchdog says: people are not told when something fails.",
+    says: "The watchdog cannot deliver notifications to any receiver.",
   },
 ];
 
@@ -466,7 +465,7 @@ const diskCause = ofProbe(guest, "twinrun_slowdown_cause", { layer: "Disk", subj
 const saySlow = (summary: string): AlertCase["fires"] => ({
   TwinrunServiceSlow: [{ labels: { namespace: "shop", name: guest }, summary: `shop/guest-3 is slow${summary}` }],
 });
-const slowedByDisk = saySlow(": 354ms instead of 94ms. 218ms of it are due to volume data on node-a.");
+const slowedByDisk = saySlow(": 354ms instead of 94ms. 218ms is caused by volume data on node-a.");
 const allTroubled = { ...inState("Slow", guests.slice(0, 5)), ...inState("Failing", guests.slice(5)) };
 
 const ofServices: readonly AlertCase[] = [
@@ -514,7 +513,7 @@ const ofServices: readonly AlertCase[] = [
       TwinrunServiceFailing: [
         {
           labels: { namespace: "shop", name: guest },
-          summary: "shop/guest-3 runs, but answers wrongly or not at all. Probe db fails.",
+          summary: "shop/guest-3 is running, but its service returns errors or does not respond. Probe db fails.",
         },
       ],
     },

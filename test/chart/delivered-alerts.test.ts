@@ -113,7 +113,7 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
   test.concurrent(
     "[alert-once-per-node] once of a lost node with ten guests, and of that node",
     async () => {
-      const expected = ["node-a is lost. Guests with a side there: 10."];
+      const expected = ["node-a is lost. Affected VMs: 10."];
       expect((await deliver([writeOperator(["node-a"]), writeAgent(true)], expected)).told).toEqual(expected);
     },
     WAIT_MS,
@@ -123,8 +123,8 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
     "[alert-no-agents] of both nodes and their guests when no agent is left",
     async () => {
       const expected = [
-        ...names.map((name) => `No node runs guest ${guestOf(name)}. It ran on node-b last.`),
-        ...["node-a", "node-b"].map((node) => `${node} is lost. Guests with a side there: 10.`),
+        ...names.map((name) => `VM ${guestOf(name)} is not running. It last ran on node-b.`),
+        ...["node-a", "node-b"].map((node) => `${node} is lost. Affected VMs: 10.`),
       ].sort();
       expect((await deliver([writeOperator(["node-a", "node-b"])], expected)).told).toEqual(expected);
     },
@@ -134,9 +134,7 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
   test.concurrent(
     "of a slow service and its cause, and the dashboard's panels of probes have figures",
     async () => {
-      const expected = [
-        "shop/orders is slow: 354ms instead of 94ms. 218ms of it are due to volume orders-data on node-a.",
-      ];
+      const expected = ["shop/orders is slow: 354ms instead of 94ms. 218ms is caused by volume orders-data on node-a."];
       const { prometheus, told } = await deliver([writeOperator([]), writeAgent(false)], expected);
       expect(told).toEqual(expected);
       const { panels } = JSON.parse(readFileSync(join(chartPath, "files/dashboard.json"), "utf8")) as {

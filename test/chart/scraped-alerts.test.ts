@@ -87,8 +87,8 @@ function writeOperator(): string {
     // Until the first scrape others fire, for nothing is known.
     const ofNodes = alerts.filter(({ labels }) => labels["node"] !== undefined);
     expect(ofNodes.map(({ annotations }) => annotations["summary"]).sort()).toEqual([
-      "disk/root of node-a failed again and again. Until a person clears it, it is not used by shop/orders.",
-      "node-a is lost. Guests with a side there: 1.",
+      "disk/root of node-a failed repeatedly and is isolated until you clear the fault. Affected VMs: shop/orders.",
+      "node-a is lost. Affected VMs: 1.",
     ]);
   });
 

@@ -22,11 +22,11 @@ const settled = condition("Stalled", "False", "NotStalled");
 
 (lua === undefined ? describe.skip : describe)("Argo CD shows", () => {
   test.each<[string, Json, string]>([
-    ["a new one", {}, "Progressing: the operator has not looked at it yet"],
+    ["a new one", {}, "Progressing: waiting for the operator"],
     [
       "a changed one",
       { status: { observedGeneration: 1, conditions: [condition("Ready", "True", "Protected")] } },
-      "Progressing: the operator has not looked at the newest spec yet",
+      "Progressing: waiting for the operator to reconcile the latest spec",
     ],
     [
       "one being made",
@@ -68,7 +68,7 @@ const settled = condition("Stalled", "False", "NotStalled");
     [
       "one being deleted",
       { metadata: { ...metadata, deletionTimestamp: "2026-01-31T08:30:00Z" }, status: { conditions: [settled] } },
-      "Progressing: the pair is being taken apart",
+      "Progressing: deletion is in progress",
     ],
   ])("of ProtectedVMs %s", (_what, object, health) => {
     expect(healthOf("ProtectedVM", { metadata, ...object })).toBe(health);
@@ -86,12 +86,12 @@ const settled = condition("Stalled", "False", "NotStalled");
           ],
         },
       },
-      "Healthy: a runs it: protected",
+      "Healthy: a is the primary: protected",
     ],
     [
       "one alone",
       { status: { sides: [{ node: "a", role: "primary", state: "alone" }] } },
-      "Progressing: a runs it: alone",
+      "Progressing: a is the primary: alone",
     ],
     [
       "one in trouble",

@@ -1,8 +1,7 @@
-# The alerts of templates/monitoring/alerts.yaml. Metrics are those of the agents and the operator (a test checks their names).
-#
-# `node` is the node that an alert is about, whoever says so: see templates/monitoring/pod-monitors.yaml. One cause gives one alert:
-# while a node or its agent is away, what follows from that for its guests and links is left out. Two nodes whose links are all cut
-# hold each other for lost: whose agent still gives figures is not.
+# Alert rules for templates/monitoring/alerts.yaml. A test checks the metric names.
+# `node` is the affected node, not the reporting one: see templates/monitoring/pod-monitors.yaml.
+# One alert per cause: while a node or its agent is down, alerts for its VMs and links are suppressed.
+# Partitioned nodes report each other as lost, so a node whose agent still serves metrics does not count as lost.
 - alert: TwinrunNodeLost
   expr: >-
     (max by (node) (twinrun_node_sides{state="NotReady"}) > 0
@@ -10,14 +9,14 @@
     unless on (node) twinrun_agent_info) unless on (node) twinrun_node_sides{state="InMaintenance"} > 0
   for: 1m
   severity: critical
-  summary: "{{ $labels.node }} is lost. Guests with a side there: {{ $value }}."
+  summary: "{{ $labels.node }} is lost. Affected VMs: {{ $value }}."
 - alert: TwinrunGuestNotRunning
   expr: >-
     max by (namespace, name, guest, node) (twinrun_protected_vm_running) == 0
     or max by (guest) (twinrun_guest_role{role="primary"}) == 0 unless on (guest) twinrun_protected_vm_running
   for: 1m
   severity: critical
-  summary: "No node runs guest {{ $labels.guest }}.{{ with $labels.node }} It ran on {{ . }} last.{{ end }}"
+  summary: "VM {{ $labels.guest }} is not running.{{ with $labels.node }} It last ran on {{ . }}.{{ end }}"
 - alert: TwinrunGuestUnprotected
   expr: >-
     max by (guest, node) (twinrun_guest_condition{type="InSync",status="True"} == 0
@@ -25,24 +24,24 @@
     unless on (guest) twinrun_component_state{component=~"host|agent",state="OutOfService"} == 1
   for: 5m
   severity: warning
-  summary: "Guest {{ $labels.guest }} runs on {{ $labels.node }} without a standby that could take over."
+  summary: "VM {{ $labels.guest }} runs on {{ $labels.node }} without a standby in sync."
 - alert: TwinrunQuorumUnreachable
   expr: count by (node) (twinrun_guest_condition{type="QuorumReachable",status="False"} == 1)
   for: 1m
   severity: critical
-  summary: "{{ $labels.node }} does not reach the quorum: no failover is possible. Guests with a side there: {{ $value }}."
+  summary: "{{ $labels.node }} cannot reach the quorum, so failover is blocked. Affected VMs: {{ $value }}."
 - alert: TwinrunLatencyBoundExceeded
   expr: max by (guest, node) (twinrun_guest_condition{type="LatencyWithinBound",status="False"}) == 1
   for: 5m
   severity: warning
-  summary: "Packets of guest {{ $labels.guest }} on {{ $labels.node }} wait longer than its ProtectedVM allows."
+  summary: "The added latency of VM {{ $labels.guest }} on {{ $labels.node }} exceeds its limit."
 - alert: TwinrunGuestHeldToShare
   expr: max by (guest, node) (avg_over_time(twinrun_link_share_used_up[10m])) > 0.5
   for: 0m
   severity: warning
-  summary: "Guest {{ $labels.guest }} changes more than its share of the links of {{ $labels.node }} carries, and is slowed down."
-# The next two look back a minute, so that a new leader of the operator does not resolve them. Their figures are queried for the
-# summary and are no labels: an alert stays the same one while its latency or its cause changes.
+  summary: "VM {{ $labels.guest }} is throttled to its share of the replication bandwidth on {{ $labels.node }}."
+# The next two alerts look back one minute, so that an operator leader change does not resolve them. Latency and cause are queried
+# in the summary, because as labels they would change the alert's identity.
 - alert: TwinrunServiceSlow
   expr: >-
     max by (namespace, name) (max_over_time(twinrun_probe_state{state="Slow"}[1m])) == 1
@@ -63,7 +62,7 @@
     {{- with printf "twinrun_probe_healthy_latency_seconds%s and on (probe) twinrun_slowdown_seconds%s" $of $of | query }}
     instead of {{ first . | value | humanizeDuration }}{{ end }}{{ end }}.
     {{- range printf "sort_desc(twinrun_slowdown_cause%s * ignoring (subject) group_left twinrun_slowdown_seconds%s)" $of $of | query }}
-    {{ .Value | humanizeDuration }} of it are due to {{ .Labels.subject }}.{{ else }} The cause is unknown.{{ end }}
+    {{ .Value | humanizeDuration }} is caused by {{ .Labels.subject }}.{{ else }} The cause is unknown.{{ end }}
 - alert: TwinrunServiceFailing
   expr: >-
     max by (namespace, name) (max_over_time(twinrun_probe_state{state="Failing"}[1m])) == 1
@@ -73,14 +72,14 @@
   for: 3m
   severity: critical
   summary: >-
-    {{ $labels.namespace }}/{{ $labels.name }} runs, but answers wrongly or not at all.
+    {{ $labels.namespace }}/{{ $labels.name }} is running, but its service returns errors or does not respond.
     {{- range printf "twinrun_probe_state{namespace=%q,name=%q,state='Failing'} == 1" $labels.namespace $labels.name | query | sortByLabel "probe" }}
     Probe {{ .Labels.probe }} fails.{{ end }}
 - alert: TwinrunDiskFailed
   expr: max by (guest, node) (twinrun_guest_condition{type="DisksHealthy",status="False"}) == 1
   for: 1m
   severity: critical
-  summary: "A disk of guest {{ $labels.guest }} on {{ $labels.node }} failed."
+  summary: "A disk of VM {{ $labels.guest }} on {{ $labels.node }} failed."
 - alert: TwinrunStandbyDiffered
   expr: >-
     max by (guest, node) (twinrun_faults_total{code="StandbyDiffers"})
@@ -88,14 +87,14 @@
     or max by (guest) (twinrun_verification_differing_bytes) > 0 unless on (guest) twinrun_faults_total{code="StandbyDiffers"}
   for: 0m
   severity: critical
-  summary: "The standby of guest {{ $labels.guest }}{{ with $labels.node }} on {{ . }}{{ end }} differed from the guest; the differences were copied again."
+  summary: "The standby of VM {{ $labels.guest }}{{ with $labels.node }} on {{ . }}{{ end }} differed from the primary and was repaired."
 - alert: TwinrunComponentOutOfService
   expr: >-
     max by (guest, node, component) (twinrun_component_state{component!~"host|agent|link/.+|uplink/.+",state="OutOfService"}) == 1
     unless on (guest, node) twinrun_guest_condition{type="DisksHealthy",status="False"} == 1
   for: 5m
   severity: warning
-  summary: "{{ $labels.component }} of {{ $labels.node }} is out of service for guest {{ $labels.guest }}."
+  summary: "{{ $labels.component }} of {{ $labels.node }} is out of service for VM {{ $labels.guest }}."
 - alert: TwinrunComponentIsolated
   expr: >-
     max by (namespace, name, node, component) (twinrun_component_isolated{component!~"host|agent|link/.+|uplink/.+"}) == 1
@@ -103,7 +102,7 @@
     (twinrun_component_isolated{component=~"host|agent|link/.+|uplink/.+"}) == 1)
   for: 0m
   severity: critical
-  summary: "{{ $labels.component }} of {{ $labels.node }} failed again and again. Until a person clears it, it is not used by {{ with $labels.name }}{{ $labels.namespace }}/{{ . }}{{ else }}the guests that this has hit: {{ $value }}{{ end }}."
+  summary: "{{ $labels.component }} of {{ $labels.node }} failed repeatedly and is isolated until you clear the fault. Affected VMs: {{ with $labels.name }}{{ $labels.namespace }}/{{ . }}{{ else }}{{ $value }}{{ end }}."
 - alert: TwinrunReplicationLinkDown
   expr: >-
     min by (instance, node, peer, link) (twinrun_node_link_up) == 0
@@ -115,7 +114,7 @@
   expr: min by (instance, node, uplink) (twinrun_node_uplink_up) == 0
   for: 1m
   severity: warning
-  summary: "Uplink {{ $labels.uplink }} of {{ $labels.node }} is down: guests of this node move to their other nodes."
+  summary: "Uplink {{ $labels.uplink }} of {{ $labels.node }} is down: its VMs switch over."
 - alert: TwinrunHardwareFailing
   expr: max by (node, part, code) (twinrun_node_hardware_fault{predicts_loss="true"}) == 1
   for: 0m
@@ -132,7 +131,7 @@
     unless on (guest) max_over_time(twinrun_component_state{component=~"host|agent",state="OutOfService"}[10m]) == 1
   for: 1m
   severity: info
-  summary: "{{ $labels.node }} has taken guest {{ $labels.guest }} over within the last ten minutes."
+  summary: "VM {{ $labels.guest }} failed over to {{ $labels.node }} within the last ten minutes."
 - alert: TwinrunRecoveryPointLate
   expr: >-
     min by (namespace, name, policy) (twinrun_recovery_point_fresh) == 0
@@ -140,32 +139,32 @@
     unless on (namespace, name) twinrun_recovery_superseded == 1
   for: 1m
   severity: critical
-  summary: "The newest recovery point of {{ $labels.namespace }}/{{ $labels.name }} is older than DRPolicy {{ $labels.policy }} allows."
+  summary: "The newest recovery point of {{ $labels.namespace }}/{{ $labels.name }} is older than the RPO of DRPolicy {{ $labels.policy }}."
 - alert: TwinrunRecoveryTargetUnreachable
   expr: min by (policy) (twinrun_recovery_target_reachable) == 0
   for: 1m
   severity: critical
-  summary: "The vault of DRPolicy {{ $labels.policy }} is not reached: its guests get no new recovery points."
+  summary: "The vault of DRPolicy {{ $labels.policy }} is unreachable: its VMs get no new recovery points."
 - alert: TwinrunGuestSuperseded
   expr: max by (namespace, name, policy) (twinrun_recovery_superseded) == 1
   for: 0m
   severity: critical
-  summary: "Guest {{ $labels.namespace }}/{{ $labels.name }} was started at another site from its recovery points."
+  summary: "VM {{ $labels.namespace }}/{{ $labels.name }} was started at another site from its recovery points."
 - alert: TwinrunRecoveryCopyLate
   expr: max by (site, guest) (twinrun_vault_guest_copy_late) == 1
   for: 5m
   severity: warning
-  summary: "Recovery points of {{ $labels.guest }} from site {{ $labels.site }} do not get into the S3 store."
+  summary: "Recovery points of {{ $labels.guest }} from site {{ $labels.site }} are overdue for their S3 copy."
 - alert: TwinrunVaultPointLate
   expr: max by (site, guest) (twinrun_vault_guest_late) == 1 unless on (site, guest) twinrun_vault_guest_points == 0
   for: 1m
   severity: critical
-  summary: "The vault gets no recovery points of {{ $labels.guest }} from site {{ $labels.site }} in time."
+  summary: "The vault reports a missed RPO for {{ $labels.guest }} from site {{ $labels.site }}."
 - alert: TwinrunRecoveryTestNotPassed
   expr: min by (site, guest) (twinrun_vault_guest_test_passed) == 0
   for: 0m
   severity: warning
-  summary: "Guest {{ $labels.guest }} from site {{ $labels.site }} was not seen to start in its last test."
+  summary: "VM {{ $labels.guest }} from site {{ $labels.site }} did not pass its last recovery test."
 - alert: TwinrunRecoveryPointsDamaged
   expr: max by (site, guest) (twinrun_vault_guest_damaged_points) > 0
   for: 0m
@@ -175,7 +174,7 @@
   expr: max by (site, guest) (twinrun_vault_guest_unusual_change) == 1
   for: 0m
   severity: warning
-  summary: "Guest {{ $labels.guest }} from site {{ $labels.site }} writes far more incompressible data than usual."
+  summary: "VM {{ $labels.guest }} from site {{ $labels.site }} writes far more incompressible data than usual."
 - alert: TwinrunRecoveryClockSkew
   expr: max by (site) (abs(twinrun_vault_guest_source_ahead_seconds)) > 5
   for: 1m
@@ -185,24 +184,24 @@
   expr: sum by (guest, node) (increase(twinrun_engine_ends_total{reason!~"stopped|ended"}[15m])) > 3
   for: 0m
   severity: warning
-  summary: "The engine of guest {{ $labels.guest }} on {{ $labels.node }} ends again and again."
+  summary: "The engine of VM {{ $labels.guest }} on {{ $labels.node }} is restarting repeatedly."
 - alert: TwinrunAgentMissing
   expr: >-
     (max by (node) (up{job=~".*twinrun-agent"}) == 0 or max by (node) (twinrun_node_sides{state="AgentMissing"}) > 0)
     unless on (node) twinrun_node_sides{state=~"NotReady|InMaintenance"} > 0
   for: 5m
   severity: critical
-  summary: "The agent on {{ $labels.node }} gives no figures: guests of this node may be unprotected."
+  summary: "The agent on {{ $labels.node }} cannot be scraped: VMs on this node may be unprotected."
 - alert: TwinrunAllAgentsMissing
   expr: absent(twinrun_agent_info) unless on () twinrun_node_sides{state="NotReady"} > 0
   for: 2m
   severity: critical
-  summary: "No agent of Twinrun gives figures: either all their nodes are lost, or Prometheus does not reach them."
+  summary: "No Twinrun agent can be scraped: all nodes are down, or Prometheus cannot reach them."
 - alert: TwinrunOperatorMissing
   expr: absent(twinrun_operator_leader == 1)
   for: 5m
   severity: warning
-  summary: "No operator of Twinrun leads: what is protected stays so, and nothing is protected anew."
+  summary: "The Twinrun operator has no leader: protected VMs can still fail over, but no new standby is created."
 - alert: TwinrunCertificateExpiring
   expr: min by (certificate) (twinrun_certificate_expiration_timestamp_seconds) - time() < 30 * 86400
   for: 5m
@@ -212,11 +211,11 @@
   expr: min by (node, watchdog) (twinrun_watchdog_reached) == 0
   for: 2m
   severity: warning
-  summary: "The agent on {{ $labels.node }} does not reach the watchdog at {{ $labels.watchdog }}."
+  summary: "The agent on {{ $labels.node }} cannot reach the watchdog at {{ $labels.watchdog }}."
 - alert: TwinrunWatchdogUnheard
   expr: >-
     sum(increase(twinrun_watchdog_notifications_total{result="failed"}[5m])) > 0
     unless sum(increase(twinrun_watchdog_notifications_total{result="taken"}[5m])) > 0
   for: 2m
   severity: critical
-  summary: "Nobody takes what the watchdog says: people are not told when something fails."
+  summary: "The watchdog cannot deliver notifications to any receiver."

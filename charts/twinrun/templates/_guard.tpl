@@ -1,5 +1,7 @@
-{{/* A Job that Helm runs first, and whose failure ends Helm's command. Takes the root and a dict: `name`, the command of
-     src/main/preflight.ts, with its `flags`; `hook`, when Helm runs it; `rules`, its rights. */}}
+{{/*
+A hook Job that aborts the Helm command if it fails. Takes the root and a dict: `name` and `flags` (the command of
+src/main/preflight.ts), `hook` (the Helm hook) and `rules` (RBAC rules).
+*/}}
 {{- define "twinrun.guard" -}}
 {{- $guard := index . 1 }}
 {{- $name := $guard.name }}
@@ -55,7 +57,7 @@ metadata:
   annotations:
     {{- toYaml $hook | nindent 4 }}
     helm.sh/hook-weight: "-1"
-    # Helm itself says only that a Job failed.
+    # Helm otherwise reports only that the Job failed.
     helm.sh/hook-output-log-policy: hook-failed
 spec:
   backoffLimit: 0
@@ -78,7 +80,7 @@ spec:
             - src/main/preflight.ts
             - {{ $name }}
             {{- toYaml $guard.flags | nindent 12 }}
-          # Why it refuses is shown where the Job is described.
+          # Shows the reason for a failure in `kubectl describe`.
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
             requests: { cpu: 50m, memory: 96Mi }

@@ -1,4 +1,4 @@
-{{/* Labels of every object. Takes a list: root, component ("" for what belongs to none), and optionally more labels. */}}
+{{/* Labels of every object. Takes a list: root, component ("" for none), and optionally more labels. */}}
 {{- define "twinrun.labels" -}}
 {{- $root := index . 0 -}}
 {{- $labels := dict
@@ -31,7 +31,7 @@ imagePullSecrets:
 {{- end }}
 {{- end -}}
 
-{{/* What selects the pods of a component; never changes. */}}
+{{/* Selector labels of a component. They must never change. */}}
 {{- define "twinrun.selector" -}}
 app.kubernetes.io/name: twinrun
 {{- if . }}
@@ -39,7 +39,7 @@ app.kubernetes.io/component: {{ . }}
 {{- end }}
 {{- end -}}
 
-{{/* Takes a list: root, the values of an image. global.imageRegistry stands in for the public registries of values.yaml. */}}
+{{/* An image reference. Takes a list: root, image values. global.imageRegistry replaces the public registries. */}}
 {{- define "twinrun.image" -}}
 {{- $root := index . 0 -}}
 {{- $image := index . 1 -}}
@@ -66,7 +66,7 @@ system:serviceaccount:{{ (index . 0).Namespace }}:{{ index . 1 }}
 {{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" -}}yes{{- end -}}
 {{- end -}}
 
-{{/* Of every pod but the agent's. Takes the root. OpenShift gives each namespace users of its own, and refuses others. */}}
+{{/* Security context of all pods except the agent. Takes the root. OpenShift assigns its own UIDs and rejects others. */}}
 {{- define "twinrun.podSecurity" -}}
 runAsNonRoot: true
 {{- if not (include "twinrun.isOpenShift" .) }}
@@ -87,7 +87,7 @@ capabilities: { drop: [ALL] }
 {{- if and .Values.quorum.install (eq .Values.quorum.store "etcd") (not .Values.quorum.etcd.endpoints) -}}yes{{- end -}}
 {{- end -}}
 
-{{/* The file that the watchdog reads. Takes the root. */}}
+{{/* The watchdog's configuration file. Takes the root. */}}
 {{- define "twinrun.watchdogConfig" -}}
 {{- $watchdog := .Values.watchdog -}}
 listen: { host: 0.0.0.0, port: 7700 }
@@ -117,8 +117,8 @@ logLevel: {{ $watchdog.logLevel }}
 {{- end -}}
 
 {{/*
-One flag for each watchdog that agents and operator tell how they are. Takes the root. The Service is called by its address, in
-brackets as an IPv6 address needs them: whoever fails to find it by name would be taken for lost.
+One flag for each watchdog that agents and the operator report to. Takes the root. The Service is addressed by IP (bracketed for
+IPv6), because a DNS failure would make the sender appear lost.
 */}}
 {{- define "twinrun.watchdogFlags" -}}
 {{- if .Values.watchdog.enabled }}
@@ -129,7 +129,7 @@ brackets as an IPv6 address needs them: whoever fails to find it by name would b
 {{- end }}
 {{- end -}}
 
-{{/* Asks for a file that the process touches while it is well (src/platform/telemetry/health-files.ts). Takes the file's name. */}}
+{{/* Health probe on a file that the process touches (src/platform/telemetry/health-files.ts). Takes the file name. */}}
 {{- define "twinrun.probe" -}}
 exec: { command: [sh, -c, 'test -n "$(find /run/twinrun/{{ . }} -mmin -1)"'] }
 {{- end -}}
@@ -148,8 +148,8 @@ exec: { command: [sh, -c, 'test -n "$(find /run/twinrun/{{ . }} -mmin -1)"'] }
 {{- end -}}
 
 {{/*
-A CEL expression: whether KubeVirt's controller makes the request. Takes the root. Outside kubevirt.namespace, as on OpenShift and
-Harvester, it is known by its right to create pods in all namespaces, which a tenant's service account of the same name lacks.
+CEL expression that is true for requests from KubeVirt's controller. Takes the root. Outside kubevirt.namespace, as on OpenShift
+and Harvester, permission to create pods cluster-wide distinguishes it from a tenant's service account of the same name.
 */}}
 {{- define "twinrun.isKubevirtController" -}}
 (request.userInfo.username == 'system:serviceaccount:{{ .Values.kubevirt.namespace }}:kubevirt-controller'

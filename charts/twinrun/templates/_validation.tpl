@@ -1,6 +1,6 @@
 {{/* Helpers of validation.yaml. */}}
 
-{{/* The seconds of a duration such as 1d12h. */}}
+{{/* Converts a duration such as 1d12h to seconds. */}}
 {{- define "twinrun.seconds" -}}
 {{- $units := dict "ms" 0.001 "s" 1 "m" 60 "h" 3600 "d" 86400 -}}
 {{- $sum := 0 -}}
@@ -10,7 +10,7 @@
 {{- $sum -}}
 {{- end -}}
 
-{{/* The number that a quantity such as 500m or 1Gi stands for. */}}
+{{/* Converts a quantity such as 500m or 1Gi to a number. */}}
 {{- define "twinrun.quantity" -}}
 {{- $units := dict "n" 1e-9 "u" 1e-6 "m" 1e-3 "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "E" 1e18
   "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 "Pi" 0x1p50 "Ei" 0x1p60 -}}
@@ -24,7 +24,7 @@
   {{- $pattern := `^https?://(?:[^/?#\s]*@)?(\[[0-9a-fA-F.]*(?::[0-9a-fA-F.]*){2,7}\]|[-\pL0-9_.]+)(?::([0-9]{1,5}))?(?:[/?#]\S*)?$` -}}
   {{- $host := regexReplaceAll $pattern . "${1}" -}}
   {{- $byte := "(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])" -}}
-  {{- /* Node takes a host that ends in a number for an IPv4 address. */ -}}
+  {{- /* Node.js parses a host that ends in a number as an IPv4 address. */ -}}
   {{- $isNumeric := regexMatch "(^|[.])([0-9]+|0[xX][0-9a-fA-F]*)[.]?$" $host -}}
   {{- $isBadHost := and $isNumeric (not (regexMatch (printf "^(%s[.]){3}%s$" $byte $byte) $host)) -}}
   {{- if or (not (regexMatch $pattern .)) $isBadHost (gt (regexReplaceAll $pattern . "${2}" | atoi) 65535) -}}

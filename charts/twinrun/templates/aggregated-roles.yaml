@@ -1,5 +1,5 @@
 {{- include "twinrun.prepareValues" . -}}
-# What the roles that Kubernetes gives people mean for ProtectedVMs. GuestPairs are nobody's but Twinrun's.
+# Extends the built-in view, edit and admin roles. GuestPairs are internal, and are not included.
 {{- $roles := dict "view" (list "get" "list" "watch") "edit" (list "create" "update" "patch" "delete" "deletecollection") }}
 {{- range $name, $verbs := $roles }}
 ---
@@ -23,20 +23,20 @@ rules:
   - apiGroups: [twinrun.dev]
     resources: [protectedvms/status]
     verbs: [get]
-  # Of the cluster: who names them for a guest has to see them; to change them is for administrators of the cluster.
+  # Cluster-scoped: users read these in order to reference them, but only cluster administrators change them.
   - apiGroups: [twinrun.dev]
     resources: [splitsitepairs, drpolicies]
     verbs: [get, list, watch]
   {{- else if $.Values.screens.enabled }}
-  # Whoever sees a screen can type there, too. KubeVirt gives this right to the same roles.
+  # Console access includes keyboard input. KubeVirt grants it to the same roles.
   - apiGroups: [subresources.twinrun.dev]
     resources: [protectedvms/screen, protectedvms/serial]
     verbs: [get]
   {{- end }}
 {{- end }}
 ---
-# What `kubectl twinrun import` and `export` need besides. A WebSocket to a pod begins with a GET, and since Kubernetes 1.35 takes
-# `create` as well.
+# Additional permissions for `kubectl twinrun import` and `export`. A WebSocket to a pod needs `get` and, since Kubernetes 1.35,
+# also `create`.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

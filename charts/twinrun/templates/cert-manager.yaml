@@ -1,6 +1,6 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.certManager.enabled }}
-{{- /* Each signs itself: peers trust it and nothing above it. */}}
+{{- /* Each CA is self-signed, so that peers trust no parent CA. */}}
 {{- $names := list "twinrun-ca" }}
 {{- if include "twinrun.ownEtcd" . }}
 {{- $names = append $names "twinrun-etcd-ca" }}

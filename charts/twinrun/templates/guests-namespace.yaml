@@ -7,10 +7,10 @@ metadata:
   labels:
     {{- include "twinrun.labels" (list . "guests") | nindent 4 }}
     pod-security.kubernetes.io/enforce: {{ .Values.guests.podSecurity }}
-    # Two interfaces with one MAC are what protection is made of, not a mistake to report.
+    # Both replicas intentionally share a MAC address.
     mutatevirtualmachines.kubemacpool.io: ignore
   annotations:
-    # Replicas of earlier releases may be in it, so only an administrator deletes it.
+    # May contain replicas from 0.1.0, so only an administrator deletes it.
     helm.sh/resource-policy: keep
     {{- with omit .Values.commonAnnotations "helm.sh/resource-policy" }}
     {{- toYaml . | nindent 4 }}

@@ -1,8 +1,7 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if eq .Values.hook.mode "Plugin" }}
-# The hook as a Plugin of KubeVirt. KubeVirt calls a socket in the launcher's pod and leaves it to the plugin to put a container
-# there, which the admission policy does. Both apply only to instances with the label twinrun.dev/hook, which the operator sets in
-# this mode: instances that were made in another mode have their hook already.
+# Installs the hook as a KubeVirt Plugin. KubeVirt calls a socket in the launcher pod, and the admission policy injects the
+# container that serves it. Both apply only to VMIs labeled twinrun.dev/hook; VMIs created in other modes already have a hook.
 {{- $policies := "" }}
 {{- range list "v1alpha1" "v1beta1" "v1" }}
 {{- if $.Capabilities.APIVersions.Has (printf "admissionregistration.k8s.io/%s/MutatingAdmissionPolicy" .) }}
@@ -13,7 +12,7 @@
 {{- fail "hook.mode is Plugin, and the cluster has no kind Plugin: upgrade KubeVirt to 1.9 or later, or choose another hook.mode (helm template needs --api-versions plugin.kubevirt.io/v1alpha1/Plugin)" }}
 {{- end }}
 {{- if not $policies }}
-{{- fail "hook.mode is Plugin, and the cluster has no kind MutatingAdmissionPolicy: switch on that feature gate and its API in Kubernetes, or choose another hook.mode (helm template needs --api-versions admissionregistration.k8s.io/v1/MutatingAdmissionPolicy)" }}
+{{- fail "hook.mode is Plugin, and the cluster has no kind MutatingAdmissionPolicy: enable that feature gate and its API in Kubernetes, or choose another hook.mode (helm template needs --api-versions admissionregistration.k8s.io/v1/MutatingAdmissionPolicy)" }}
 {{- end }}
 apiVersion: plugin.kubevirt.io/v1alpha1
 kind: Plugin
@@ -22,16 +21,16 @@ metadata:
   labels:
     {{- include "twinrun.labels" (list . "hook") | nindent 4 }}
   annotations:
-    # Instances that were started with this Plugin outlive the mode and the chart, and their QEMU aborts at the end of a live
-    # migration. While the Plugin is there, the target of such a migration fails: its hook refuses, or it has no hook to ask.
+    # VMIs started with this Plugin can outlive the chart, and their QEMU aborts at the end of a live migration. Retaining the
+    # Plugin makes such a migration fail early on the target, where the hook rejects it or is missing.
     helm.sh/resource-policy: keep
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     {{- with omit .Values.commonAnnotations "helm.sh/resource-policy" "argocd.argoproj.io/sync-options" }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  # This is evaluated for every instance of the cluster, and an error would keep that instance from starting. So it does not index
-  # the labels, which fails for one that is absent.
+  # Evaluated for every VMI in the cluster, and an error would prevent that VMI from starting. Do not index the labels, which
+  # fails for a missing key.
   condition: '"twinrun.dev/hook" in vmi.Labels'
   failureStrategy: Fail
   domainHooks:
@@ -65,8 +64,8 @@ spec:
     - name: has-no-hook-yet
       expression: "!object.spec.?initContainers.orValue([]).exists(container, container.name == 'twinrun-hook')"
   variables:
-    # One container without limits would take a pod's class Guaranteed away, and with it the guest's dedicated processors. The
-    # figures are those that KubeVirt gives its own sidecars.
+    # A container without limits would cost the pod its Guaranteed QoS class, and the VM its dedicated CPUs. The values match
+    # KubeVirt's own sidecars.
     - name: limited
       expression: >-
         ['cpu', 'memory'].filter(name, object.spec.containers.exists(container, container.name == 'compute'
@@ -76,8 +75,8 @@ spec:
         {?'cpu': optional.ofNonZeroValue('cpu' in variables.limited ? '200m' : ''),
         ?'memory': optional.ofNonZeroValue('memory' in variables.limited ? '64M' : '')}
   mutations:
-    # A native sidecar, because KubeVirt does not tell a plugin when QEMU has ended, and an ordinary container would keep the pod.
-    # Without KubeVirt's feature gate Plugins the volume is missing, so the pod is refused and no guest starts without the hook.
+    # A native sidecar, because plugins are not notified when QEMU exits, and an ordinary container would keep the pod alive.
+    # Without the Plugins feature gate the volume is missing and the pod is rejected, so no VM starts without the hook.
     - patchType: JSONPatch
       jsonPatch:
         expression: >-

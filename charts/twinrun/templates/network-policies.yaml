@@ -19,7 +19,7 @@
 {{- end }}
 {{- range $component, $numbers := $ports }}
 ---
-# From anywhere: agents come from the networks of their nodes. Who has no certificate is not answered; the console asks for a token.
+# Any source, because agents use the host network. Clients need a certificate or, for the console, a token.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -67,7 +67,7 @@ spec:
               {{- include "twinrun.selector" "etcd" | nindent 14 }}
       ports:
         - { port: 2380, protocol: TCP }
-        # A member looks at the version of the others there when it starts.
+        # A starting member checks its peers' versions on this port.
         - { port: 2379, protocol: TCP }
   egress:
     - to:

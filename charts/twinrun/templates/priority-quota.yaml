@@ -1,6 +1,8 @@
 {{- include "twinrun.prepareValues" . -}}
-{{- /* Where critical priority classes are limited, as on GKE, a namespace other than kube-system may use them only by a quota
-       that names them. Elsewhere this one limits nothing. */}}
+{{- /*
+Where critical priority classes are restricted, as on GKE, a namespace other than kube-system needs a quota that names them.
+Elsewhere, this quota has no effect.
+*/}}
 {{- $classes := list .Values.operator.priorityClassName .Values.agent.priorityClassName .Values.quorum.priorityClassName }}
 {{- range list .Values.vault .Values.watchdog .Values.console }}
 {{- if .enabled }}

@@ -1,8 +1,8 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.uninstallCleanup.enabled }}
 {{- /*
-  After the chart is removed: what the operator made goes, and the volumes of etcd, which name addresses of Services that are gone.
-  Nothing is deleted while there is a ProtectedVM: Argo CD runs this hook without the pre-delete guard.
+Post-delete hook. Removes operator-created objects and the etcd volumes, which refer to deleted Service IPs. It deletes nothing
+while a ProtectedVM exists, because Argo CD runs it without the pre-delete guard.
 */}}
 {{- $hook := dict "helm.sh/hook" "post-delete" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $hook = merge $hook .Values.commonAnnotations }}

@@ -1,9 +1,8 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.agent.surge }}
-{{- /* Before the chart is upgraded. It fails, and with it the upgrade, if a node has no room for its next agent, or if the image
-       cannot be had. */}}
+{{- /* Pre-upgrade hook. Blocks the upgrade if a node cannot fit a second agent, or if the image cannot be pulled. */}}
 {{- $rule := dict "apiGroups" (list "") "resources" (list "nodes" "pods") "verbs" (list "list") }}
-{{- /* Kubernetes takes a limit for the request where none is given. */}}
+{{- /* A missing request defaults to the limit. */}}
 {{- $resources := .Values.agent.resources | default dict }}
 {{- $requests := merge (dict) ($resources.requests | default dict) ($resources.limits | default dict) }}
 {{- $flags := list (printf "--cpu=%v" ($requests.cpu | default 0)) (printf "--memory=%v" ($requests.memory | default 0)) }}

@@ -103,7 +103,7 @@ test/chart/validation.test.ts compares these rules with the programs' parsers.
     {{- fail (printf "vault.retention keeps %d points of a VM, and the limit is 512: shorten hourly or daily, and use weekly or monthly for older points" $points) }}
   {{- end }}
   {{- with .Values.vault.timeZone }}
-    {{- /* dateInZone falls back to UTC for an unknown zone, and for every zone on a computer without a time zone database. */}}
+    {{- /* dateInZone falls back to UTC for an unknown zone, and for every zone on a host without a time zone database. */}}
     {{- $isUnknown := and (eq (dateInZone "MST" 0 .) "UTC") (ne (dateInZone "MST" 0 "Europe/Berlin") "UTC") }}
     {{- if or (has . (list "Local" "Factory")) (and $isUnknown (not (regexMatch "^(Etc/)?(UTC|UCT|Universal|Zulu)$" .))) }}
       {{- fail (printf "vault.timeZone is %s: name an IANA time zone such as Europe/Berlin" .) }}

@@ -72,7 +72,7 @@ async function waitForState({ platform, guest: name }: Scene, node: string, stat
 
 type Member = { readonly ID: string; readonly name?: string };
 
-/** What a person does for a member whose volume is lost, as docs/guides/maintenance.md says it; etcdctl asks the same of the API. */
+/** Replaces a member that lost its volume, as in docs/troubleshooting/symptoms.md, with the API calls that etcdctl makes. */
 async function replaceEtcdMember(platform: Platform, index: number): Promise<void> {
   const name = `twinrun-etcd-${index}`;
   const inSystem = (...command: readonly string[]): Promise<string> =>

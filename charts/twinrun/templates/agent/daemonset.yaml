@@ -12,10 +12,10 @@ spec:
   selector:
     matchLabels:
       {{- include "twinrun.selector" "agent" | nindent 6 }}
-  # The operator ends outdated agents: one node at a time, and only while every guest has both sides.
+  # The operator deletes outdated agents, one node at a time and only while all VMs are protected.
   updateStrategy:
     {{- if $agent.surge }}
-    # Each node gets its next agent at once. That is not ready until the one before it has ended, so Kubernetes leaves a ready one.
+    # All new agents start at once. Each is unready until its predecessor exits, so Kubernetes leaves the old one running.
     type: RollingUpdate
     rollingUpdate: { maxSurge: 100%, maxUnavailable: 0 }
     {{- else }}
@@ -32,21 +32,21 @@ spec:
     spec:
       serviceAccountName: twinrun-agent
       priorityClassName: {{ $agent.priorityClassName | quote }}
-      # Replication has its own links, and guests' QEMU are found among the processes of the node.
+      # The agent uses the node's replication links, and finds QEMU among the node's processes.
       hostNetwork: true
       hostPID: true
       dnsPolicy: ClusterFirstWithHostNet
       terminationGracePeriodSeconds: {{ add (div (int $agent.handOverTimeoutMs) 1000) 20 }}
       {{- include "twinrun.pullSecrets" . | nindent 6 }}
       initContainers:
-        # Tries what works on this node. Doctor and placement read the result from its termination message.
+        # Probes the node's capabilities. Doctor and placement read the result from the termination message.
         - name: node-probe
           image: {{ include "twinrun.image" (list . .Values.image) | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           # The agent has to start even if the probe throws, or is missing from the image of an earlier release.
           args: [--eval, "import('./src/main/node-probe.ts').catch(console.error)"]
-          # The agent's ports are named here, where Prometheus finds them and the scheduler does not reserve them: a node would take
-          # no second pod that reserves the same ports.
+          # The agent's ports are declared here, where Prometheus discovers them but the scheduler does not reserve them. Reserved
+          # host ports would block a second agent pod during an upgrade.
           ports:
             - { name: heartbeat, containerPort: {{ int $agent.heartbeatPort }} }
             - { name: metrics, containerPort: {{ int $agent.metricsPort }} }
@@ -101,14 +101,14 @@ spec:
           envFrom:
             {{- toYaml . | nindent 12 }}
           {{- end }}
-          # The pod is ready from here on. A successor may have to wait for its turn for days.
+          # The pod is ready once this passes. A successor may wait for days.
           startupProbe:
             exec: { command: [test, -e, /tmp/started] }
             periodSeconds: 2
             timeoutSeconds: 10
             failureThreshold: 100000000
-          # Only for a rollback to the first release, whose operator replaces an agent that is not ready. The limits are wide, because
-          # in an upgrade Kubernetes itself ends an outdated agent that is not ready.
+          # Only for a rollback to 0.1.0 (ffce80a), whose operator replaces unready agents. The thresholds are generous, because
+          # Kubernetes deletes an unready outdated agent during an upgrade.
           readinessProbe:
             exec: { command: [test, "!", -e, /tmp/unready] }
             periodSeconds: 10
@@ -117,11 +117,11 @@ spec:
           livenessProbe:
             tcpSocket: { port: {{ int $agent.metricsPort }} }
             periodSeconds: 20
-            # Ending an agent costs its guests a copy.
+            # Restarting an agent forces its VMs to resync.
             failureThreshold: 9
           resources:
             {{- toYaml $agent.resources | nindent 12 }}
-          # The memory of another user's QEMU, its sockets and its files: nothing less lets it in. The only such container.
+          # Required to access the memory, sockets and files of another user's QEMU. No other container is privileged.
           securityContext:
             privileged: true
             runAsUser: 0
@@ -137,19 +137,19 @@ spec:
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
-        # What the next agent has to know of the guests that run on while this one is replaced. Gone when the node boots, like they.
+        # State of running VMs, for the next agent. Like the VMs, it does not survive a node reboot.
         - name: run
           hostPath: { path: {{ $agent.runDirectory | quote }}, type: DirectoryOrCreate }
         - name: state
           hostPath: { path: {{ $agent.stateDirectory | quote }}, type: DirectoryOrCreate }
-        # Not to read them: kubelet names each pod's directory after the pod, and so the agent tells whose a QEMU is.
+        # Only the directory names are read: they identify the pod that a QEMU belongs to.
         - name: pod-logs
           hostPath: { path: {{ $agent.podLogsDirectory | quote }} }
-        # The limit on a guest's processors is in the control groups of its pod, which this container's own mount may not show.
-        # The guard of a live protection joins those groups, so that it outlives this container.
+        # A VM's CPU limit is in its pod's cgroups, which this container's own mount may hide. The live protection guard joins
+        # those cgroups in order to outlive this container.
         - name: cgroups
           hostPath: { path: /sys/fs/cgroup, type: Directory }
-        # Certificates for vaults of recovery points. The operator makes the Secret with the first DRPolicy, or for a vault.
+        # Client certificates for vaults. The operator creates this Secret for the first DRPolicy or vault.
         - name: recovery
           secret: { secretName: twinrun-recovery-credentials, optional: true, defaultMode: 256 }
         - name: tmp

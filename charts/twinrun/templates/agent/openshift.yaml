@@ -1,5 +1,5 @@
 {{- include "twinrun.prepareValues" . -}}
-{{- /* OpenShift lets pods be privileged only by a SecurityContextConstraints that their account may use. */}}
+{{- /* On OpenShift, a privileged pod's service account needs access to a SecurityContextConstraints object. */}}
 {{- if include "twinrun.isOpenShift" . }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

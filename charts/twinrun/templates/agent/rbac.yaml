@@ -8,7 +8,7 @@ metadata:
     {{- include "twinrun.labels" (list . "agent") | nindent 4 }}
   {{- include "twinrun.annotations" (list .) }}
 ---
-# What a node's agent may is what a thief of the node's token may. Whose report it may write is said by a policy.
+# Minimal permissions, because a compromised node exposes this token. A policy limits each agent to its own node's reports.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -24,11 +24,11 @@ rules:
   - apiGroups: [twinrun.dev]
     resources: [guestpairs/status]
     verbs: [patch]
-  # Where the replicas of the quorum are.
+  # Quorum endpoint discovery.
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [get, list, watch]
-  # The authority's certificate.
+  # The CA certificate.
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [twinrun-ca]
@@ -57,7 +57,7 @@ metadata:
     {{- include "twinrun.labels" (list . "agent") | nindent 4 }}
   {{- include "twinrun.annotations" (list .) }}
 rules:
-  # Its certificate. Approving and signing is the operator's.
+  # The agent requests its certificate; the operator approves and signs it.
   - apiGroups: [certificates.k8s.io]
     resources: [certificatesigningrequests]
     verbs: [create, get, list, watch]

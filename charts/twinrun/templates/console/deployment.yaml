@@ -1,12 +1,12 @@
 {{- include "twinrun.prepareValues" . -}}
-{{- /* Compiled code is used only by a Node with the same flags. */}}
+{{- /* The compile cache is valid only with identical Node.js flags. */}}
 {{- define "twinrun.consoleProgram" -}}
-# The console keeps no objects, and Node would let their garbage grow to several times the size of the process.
+# The console caches no objects. By default, garbage would grow to several times the process size.
 - --optimize-for-size
 - --max-semi-space-size=1
 - --heap-growing-percent=10
 - --v8-pool-size=1
-# The last tier of each compiler would keep memory, and the console has little code that gains from it.
+# The top compiler tiers retain memory, and the console gains little from them.
 - --liftoff-only
 - --no-turbofan
 - src/main/console.ts
@@ -16,7 +16,7 @@
 {{- $configuration := list $console.address $console.clusterName $console.clusters $console.logLevel }}
 {{- $configuration = concat $configuration (list $console.oidc $console.tokenSessionMinutes) }}
 {{- $oidc := $console.oidc }}
-# Nothing is bound to it, and no pod gets its token: the console asks as whoever has signed in.
+# Has no bindings, and its token is not mounted: the console acts as the signed-in user.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -36,10 +36,10 @@ metadata:
     {{- include "twinrun.labels" (list . "console") | nindent 4 }}
   {{- include "twinrun.annotations" (list .) }}
 data:
-  # src/ui/api/console-config.ts has its fields.
+  # See docs/reference/config-files.md for the fields.
   console.yaml: |
     listen: { host: 0.0.0.0, port: 8443 }
-    address: {{ required "console.address must be the address as users type it, such as https://twinrun.example.org" $console.address | quote }}
+    address: {{ required "console.address must be the console's external URL, such as https://twinrun.example.org" $console.address | quote }}
     tls: { certPath: /etc/twinrun/tls/tls.crt, keyPath: /etc/twinrun/tls/tls.key }
     systemNamespace: {{ .Namespace | quote }}
     image: {{ include "twinrun.image" (list . .Values.image) | quote }}
@@ -48,7 +48,7 @@ data:
     {{- if $oidc.issuer }}
     oidc:
       issuer: {{ $oidc.issuer | quote }}
-      clientId: {{ required "console.oidc.clientId must be the id of the client whose tokens the API server takes" $oidc.clientId | quote }}
+      clientId: {{ required "console.oidc.clientId must be the ID of the client whose tokens the API server accepts" $oidc.clientId | quote }}
       scopes: {{ toJson $oidc.scopes }}
       {{- if $oidc.secretName }}
       clientSecretPath: /etc/twinrun/oidc/clientSecret
@@ -108,7 +108,7 @@ spec:
       {{- include "twinrun.pullSecrets" . | nindent 6 }}
       securityContext:
         {{- include "twinrun.podSecurity" . | nindent 8 }}
-      # Stripping types takes memory that a process never gives back, so another process does it.
+      # Type stripping allocates memory that is never released, so it runs in a separate process.
       initContainers:
         - name: compile
           image: {{ include "twinrun.image" (list . .Values.image) | quote }}
@@ -133,7 +133,7 @@ spec:
             - --config=/etc/twinrun/console/console.yaml
           env:
             - { name: NODE_COMPILE_CACHE, value: /var/cache/twinrun }
-            # The buffers of connections come and go, and malloc would keep the holes between them.
+            # Limits heap fragmentation from short-lived connection buffers.
             - { name: MALLOC_ARENA_MAX, value: "1" }
             - { name: MALLOC_MMAP_THRESHOLD_, value: "16384" }
             - { name: MALLOC_TRIM_THRESHOLD_, value: "65536" }
@@ -183,7 +183,7 @@ spec:
           configMap: { name: twinrun-console }
         - name: tls
           secret: { secretName: {{ required "console.tlsSecret must name a Secret with tls.crt and tls.key for console.address" $console.tlsSecret | quote }}, defaultMode: 0440 }
-        # Kubernetes puts it into every namespace.
+        # Kubernetes creates this ConfigMap in every namespace.
         - name: cluster
           configMap: { name: kube-root-ca.crt }
         {{- with $console.extraVolumes }}

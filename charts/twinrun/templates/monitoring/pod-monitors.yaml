@@ -1,8 +1,9 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if and .Values.monitoring.podMonitor (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1") }}
-{{- /* Prometheus shows the certificate in the Secret twinrun-metrics-tls, which the operator keeps. Certificates of Twinrun name
-       services and nodes, not addresses, so Prometheus cannot compare them with the address it called; that it was called by
-       Twinrun's authority is checked all the same by who answers. */}}
+{{- /*
+Prometheus authenticates with the operator-managed Secret twinrun-metrics-tls. Twinrun's certificates name services and nodes, not
+IP addresses, so Prometheus cannot match them to the scrape address. The target still verifies the client certificate.
+*/}}
 {{- $components := list "agent" "operator" }}
 {{- if .Values.vault.enabled }}
 {{- $components = append $components "vault" }}
@@ -32,11 +33,11 @@ spec:
         {{- if eq $component "agent" }}
         # The port is named by an init container.
         - { replacement: agent, targetLabel: container }
-        # An agent and its successor have one address. With the same labels Prometheus takes them for one target.
+        # An agent and its successor share an address. Identical labels make them one target.
         - { action: labeldrop, regex: pod }
         {{- end }}
-      # Agents and operator tell of other nodes and namespaces than their own. Prometheus puts these aside as exported_* in favour of
-      # the pod's; honorLabels would do, but some installations forbid it (overrideHonorLabels).
+      # Metrics can describe other nodes and namespaces than the pod's own. Prometheus renames such labels to exported_*, so
+      # restore them here. Some installations forbid honorLabels (overrideHonorLabels).
       metricRelabelings:
         - { sourceLabels: [exported_node], regex: (.+), targetLabel: node }
         - { sourceLabels: [exported_namespace], regex: (.+), targetLabel: namespace }

@@ -38,7 +38,7 @@ spec:
           image: {{ include "twinrun.image" (list . .Values.image) | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
-            # Of what an operator remembers little is young.
+            # The operator's heap is mostly long-lived, so a small young generation is enough.
             - --max-semi-space-size=4
             - src/main/operator.ts
             - --namespace=$(POD_NAMESPACE)
@@ -50,7 +50,7 @@ spec:
             - --hook-image={{ include "twinrun.image" (list . .Values.hook.image) }}
             - --hook-mode={{ .Values.hook.mode }}
             - --ports={{ .Values.agent.enginePorts.first }}-{{ .Values.agent.enginePorts.last }}
-            {{- /* Leases it removes itself. */}}
+            {{- /* With the lease store, the operator deletes records directly. */}}
             {{- if not (and .Values.quorum.install (eq .Values.quorum.store "lease")) }}
             {{- if .Values.quorum.install }}
             - --quorum-service=twinrun-quorum
@@ -60,7 +60,7 @@ spec:
             {{- end }}
             {{- end }}
             - --renew-launchers={{ .Values.kubevirt.renewLaunchers }}
-            {{- /* Left out by default: the image of an earlier release does not take the flag. */}}
+            {{- /* Omitted by default, because older images reject the flag. */}}
             {{- if ne (int .Values.guests.maxReplicasPerNode) 100 }}
             - --max-replicas-per-node={{ int .Values.guests.maxReplicasPerNode }}
             {{- end }}
@@ -124,7 +124,7 @@ spec:
             {{- toYaml . | nindent 12 }}
           {{- end }}
           ports:
-            # It says only whether it is well.
+            # Serves only health checks.
             - { name: health, containerPort: 8081 }
             - { name: metrics, containerPort: 9443 }
             {{- if .Values.screens.enabled }}
@@ -154,7 +154,7 @@ spec:
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
-        # Keys pass through it.
+        # Temporarily holds private keys.
         - name: tmp
           emptyDir: { medium: Memory, sizeLimit: 16Mi }
         {{- /* Both are optional, so that a missing Secret stops the export and not the operator. */}}

@@ -1,6 +1,6 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if include "twinrun.probing" . }}
-# What the operator needs besides where guests are probed. policies/prober-pods.yaml limits it to the probers' pods.
+# Additional operator permissions for probing. policies/prober-pods.yaml restricts them to prober pods.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -12,12 +12,12 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [create, delete]
-  # The probers' certificate. With a name, create is good for server-side apply alone.
+  # The probers' certificate. With resourceNames, `create` allows only server-side apply.
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [twinrun-prober-tls]
     verbs: [get, create, patch, delete]
-  # The Services that guests depend on.
+  # The Services that VMs depend on.
   - apiGroups: [""]
     resources: [services]
     verbs: [get]

@@ -8,7 +8,7 @@ metadata:
     {{- include "twinrun.labels" (list . "operator") | nindent 4 }}
   {{- include "twinrun.annotations" (list .) }}
 ---
-# What it does wherever there are guests.
+# Cluster-wide permissions.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -33,11 +33,11 @@ rules:
   - apiGroups: [kubevirt.io]
     resources: [virtualmachineinstances]
     verbs: [get, list, watch, create, update, patch, delete]
-  # What becomes of guests whose node is drained, if their VirtualMachine does not say.
+  # The default eviction strategy, for VMs that specify none.
   - apiGroups: [kubevirt.io]
     resources: [kubevirts]
     verbs: [list]
-  # Why the pod of a guest does not start.
+  # To report why a VM's pod does not start.
   - apiGroups: [""]
     resources: [pods]
     verbs: [list, watch]
@@ -45,11 +45,11 @@ rules:
   - apiGroups: [""]
     resources: [events]
     verbs: [list, watch]
-  # Whether a VM's network can follow it.
+  # To check that a VM's network supports failover.
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
     verbs: [list, watch]
-  # Adopted ones; it makes none and deletes none.
+  # Adopted VirtualMachines are modified, but never created or deleted.
   - apiGroups: [kubevirt.io]
     resources: [virtualmachines]
     verbs: [get, list, watch, update, patch]
@@ -57,22 +57,22 @@ rules:
     resources: [virtualmachineinstances/unfreeze]
     verbs: [update]
   {{- if .Values.screens.enabled }}
-  # What it passes on to users who may get protectedvms/screen and protectedvms/serial.
+  # Proxied to users who may get protectedvms/screen and protectedvms/serial.
   - apiGroups: [subresources.kubevirt.io]
     resources: [virtualmachineinstances/vnc, virtualmachineinstances/console]
     verbs: [get]
-  # How it authenticates API servers.
+  # To authenticate API servers.
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [extension-apiserver-authentication]
     verbs: [get]
-  # What API servers trust of it.
+  # To publish the caBundle.
   - apiGroups: [apiregistration.k8s.io]
     resources: [apiservices]
     resourceNames: [v1alpha1.subresources.twinrun.dev]
     verbs: [get, patch]
   {{- end }}
-  # Whether a user may open a screen, and whether a VM's service account may clone a volume.
+  # To authorize console access and volume clones.
   - apiGroups: [authorization.k8s.io]
     resources: [subjectaccessreviews]
     verbs: [create]
@@ -95,7 +95,7 @@ rules:
     resources: [secrets, configmaps]
     verbs: [get]
   {{- end }}
-  # Of volumes: on which nodes they can be used.
+  # To read the node affinity of volumes.
   - apiGroups: [""]
     resources: [nodes, persistentvolumes]
     verbs: [get, list, watch]
@@ -128,7 +128,7 @@ roleRef:
 subjects:
   - { kind: ServiceAccount, name: twinrun-operator, namespace: {{ .Namespace | quote }} }
 ---
-# What it does in its own namespace only.
+# Permissions in the release namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -141,14 +141,14 @@ rules:
   - apiGroups: [twinrun.dev]
     resources: [guestpairs]
     verbs: [get, list, watch, create, update, patch, delete]
-  # Reports of nodes that are no side any more.
+  # To remove the reports of nodes that no longer have a replica.
   - apiGroups: [twinrun.dev]
     resources: [guestpairs/status]
     verbs: [update, patch]
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch]
-  # Members of etcd and agents are replaced one after the other, as guests allow. Names of agents' pods are not known beforehand.
+  # Rolling replacement of etcd members and agents. Agent pod names are not known in advance.
   - apiGroups: [apps]
     resources: [statefulsets, daemonsets, controllerrevisions]
     verbs: [list]
@@ -159,15 +159,15 @@ rules:
   - apiGroups: [""]
     resources: [services]
     verbs: [get, list]
-  # Where the quorum is, which removes the records of guests that are gone.
+  # Quorum endpoint discovery, to delete the records of deleted VMs.
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list]
-  # The authority and what it issued.
+  # The CAs and issued certificates.
   - apiGroups: [""]
     resources: [secrets, configmaps]
     verbs: [get, list, watch, create, update, patch, delete]
-  # Leader election; a guest's record when the quorum's store is lease.
+  # Leader election, and quorum records with quorum.store=lease.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, list, watch, create, update, patch, delete]

@@ -1,5 +1,5 @@
 {{- include "twinrun.prepareValues" . -}}
-# What the operator needs to route a VM's Services to the running replica. policies/service-routing.yaml limits these rights.
+# Permissions to route a VM's Services to its primary. policies/service-routing.yaml restricts them.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -12,7 +12,7 @@ rules:
   - apiGroups: [""]
     resources: [pods, pods/status]
     verbs: [patch]
-  # It deletes none, but with OwnerReferencesPermissionEnforcement, as on OpenShift, a change of owner needs that right.
+  # Only to change the owner, which needs `delete` under OwnerReferencesPermissionEnforcement, as on OpenShift.
   - apiGroups: [""]
     resources: [services]
     verbs: [list, watch, patch, delete]

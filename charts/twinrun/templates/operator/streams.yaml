@@ -1,6 +1,6 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.screens.enabled }}
-# The screens and serial lines of guests, at every replica of the operator.
+# VNC and serial consoles, served by every operator pod.
 apiVersion: v1
 kind: Service
 metadata:

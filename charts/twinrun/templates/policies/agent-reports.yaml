@@ -1,7 +1,7 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
-# An agent reports for its own node only. The token of a pod names its node (Kubernetes 1.32 and newer), so a token taken from one
-# node is good for that node's reports alone.
+# Restricts each agent to its own node's reports, which limits the use of a stolen token. Pod tokens include the node name since
+# Kubernetes 1.32.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -39,7 +39,7 @@ spec:
       reason: Forbidden
     - expression: >-
         variables.after.all(side, side.node != variables.node) || object.spec.sides.exists(side, side.node == variables.node)
-      messageExpression: "'node ' + variables.node + ' is no side of this guest'"
+      messageExpression: "'node ' + variables.node + ' has no replica of this VM'"
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -1,8 +1,7 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
-# With a CustomResourceDefinition all its objects go, and the operator would take every pair apart; with the namespaces of Twinrun
-# its processes and all second sides. Asked for each GuestPair there is; failurePolicy is Ignore because once one of the two
-# definitions has gone nobody can ask any more.
+# Blocks deletion of Twinrun's CRDs and namespaces while a VM is protected, because that would tear down its replicas. Evaluated
+# for each GuestPair. failurePolicy is Ignore, because the lookup fails once the CRD is gone.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -24,7 +23,7 @@ spec:
         resources: [namespaces]
         operations: [DELETE]
   matchConditions:
-    # The name of the request itself is empty where many are deleted at once.
+    # request.name is empty for a collection delete.
     - name: of-twinrun
       expression: >-
         oldObject != null && oldObject.metadata.name in
@@ -32,7 +31,7 @@ spec:
   validations:
     - expression: "false"
       messageExpression: >-
-        'guest ' + params.spec.guest + ' is protected: delete every ProtectedVM first (kubectl get protectedvms --all-namespaces)'
+        'VM ' + params.spec.guest + ' is protected: delete every ProtectedVM first (kubectl get protectedvms --all-namespaces)'
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

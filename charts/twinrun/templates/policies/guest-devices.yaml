@@ -1,9 +1,8 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
-# What is plugged into one side of a guest the other side's QEMU does not have, and a takeover would lose it: the guest would find
-# itself without a disk or a card; and both sides have to have the same processors and memory. KubeVirt plugs by changing the
-# instance's spec, whoever asked for it and however; and it does so when a VirtualMachine that runs is changed, which is refused
-# where a person sees it. What KubeVirt's controller writes into a VirtualMachine it does not act upon there.
+# Denies device, CPU and memory changes to a protected VM: they would reach only one replica, and be lost in a failover. Every
+# hotplug changes the VMI's spec. Edits to a running VirtualMachine are denied too, so that the user sees the error. Writes to a
+# VirtualMachine by KubeVirt's controller do not themselves trigger a hotplug.
 {{- $controller := include "twinrun.isKubevirtController" . }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -21,7 +20,7 @@ spec:
         resources: [virtualmachineinstances, virtualmachines]
         operations: [UPDATE]
   matchConditions:
-    # A VirtualMachine whose guest migrates has no marks in its template yet. One with held-at does not run, and may be changed.
+    # During live protection, the template is not yet annotated. A VirtualMachine with held-at is stopped and may be changed.
     - name: is-of-a-guest
       expression: >-
         request.resource.resource == 'virtualmachineinstances' ?
@@ -67,18 +66,17 @@ spec:
   validations:
     - expression: variables.volumesAfter == variables.volumesBefore
       message: >-
-        no volume can be plugged into a guest, or out of it, or be moved to another claim, while Twinrun protects it, for its other
-        side would not have it:
+        volumes cannot be added, removed or moved to another claim while Twinrun protects the VM, because both replicas must match:
         end the protection (kubectl twinrun unprotect), change the VirtualMachine, restart it, protect it again
       reason: Forbidden
     - expression: variables.cardsAfter == variables.cardsBefore
       message: >-
-        no network card can be plugged into a guest or out of it while Twinrun protects it, for its other side would not have it:
+        network interfaces cannot be added or removed while Twinrun protects the VM, because both replicas must match:
         end the protection (kubectl twinrun unprotect), change the VirtualMachine, restart it, protect it again
       reason: Forbidden
     - expression: variables.sizeAfter == variables.sizeBefore
       message: >-
-        processors and memory of a guest cannot be changed while Twinrun protects it, for both its sides have to have the same:
+        CPUs and memory cannot be changed while Twinrun protects the VM, because both replicas must match:
         end the protection (kubectl twinrun unprotect), change the VirtualMachine, restart it, protect it again
       reason: Forbidden
 ---

@@ -1,10 +1,9 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
-# The label and annotations by which hook, agent and operator know a guest are Twinrun's to write: with them anybody who may make
-# a VirtualMachineInstance could pass it off as a side of another's guest. KubeVirt copies them from a VirtualMachine's template
-# into the instance, and may do no more: what it makes for others (clones, restored snapshots, pools, replica sets) has to be
-# without them, and so have the templates it makes that from. What undoes an adoption is written back by the operator with its own
-# rights, so nobody else may say what that is.
+# Reserves the labels and annotations that identify a replica. Otherwise, anyone who can create a VMI could impersonate a replica
+# of another VM. KubeVirt may only copy them from a VirtualMachine's template to its VMI; clones, restored snapshots, pools and
+# replica sets must not have them. The saved original spec is reserved too, because the operator applies it with its own
+# permissions.
 {{- $controller := include "twinrun.isKubevirtController" . }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -28,14 +27,14 @@ spec:
       expression: >-
         !({{ $controller }} && request.operation == 'CREATE'
         && request.resource.resource == 'virtualmachineinstances')
-    # A backup has an adopted VirtualMachine with its marks. Whoever may restore GuestPairs may restore that too.
+    # Backups contain these labels and annotations. Users who may restore GuestPairs may restore them too.
     - name: not-a-restore
       expression: >-
         !(request.operation == 'CREATE' && request.resource.resource == 'virtualmachines'
         && ['velero.io/restore-name', 'twinrun.dev/restored'].exists(key, object.metadata.?labels[?key].hasValue())
         && authorizer.group('twinrun.dev').resource('guestpairs').namespace('{{ .Namespace }}').check('create').allowed())
   variables:
-    # Of the VirtualMachineInstance, or of the one that is made from the template.
+    # The metadata of the VMI, or of the VMI template.
     - name: after
       expression: >-
         request.resource.resource == 'virtualmachineinstances' ? object.metadata : object.?spec.?template.?metadata.orValue({})
@@ -52,30 +51,30 @@ spec:
         variables.annotations.all(key,
         variables.after.?annotations[?key].orValue('') == variables.before.?annotations[?key].orValue(''))
       message: >-
-        annotations twinrun.dev/guest, twinrun.dev/started-as and twinrun.dev/protected-vm are Twinrun's to write:
-        make a ProtectedVM instead; clone a protected VirtualMachine without them (spec.template.annotationFilters and labelFilters
+        annotations twinrun.dev/guest, twinrun.dev/started-as and twinrun.dev/protected-vm are reserved for Twinrun:
+        create a ProtectedVM instead; clone a protected VirtualMachine without them (spec.template.annotationFilters and labelFilters
         of the VirtualMachineClone: '*', '!twinrun.dev/*')
       reason: Forbidden
     - expression: >-
         variables.after.?labels[?'twinrun.dev/guest'].orValue('') == variables.before.?labels[?'twinrun.dev/guest'].orValue('')
-      message: "label twinrun.dev/guest is Twinrun's to write: make a ProtectedVM instead"
+      message: "label twinrun.dev/guest is reserved for Twinrun: create a ProtectedVM instead"
       reason: Forbidden
     - expression: >-
         variables.after.?labels[?'twinrun.dev/hook'].orValue('') == variables.before.?labels[?'twinrun.dev/hook'].orValue('')
         && variables.after.?annotations[?'twinrun.dev/running-machine'].orValue('')
         == variables.before.?annotations[?'twinrun.dev/running-machine'].orValue('')
-      message: "label twinrun.dev/hook and annotation twinrun.dev/running-machine are Twinrun's to write: make a ProtectedVM instead"
+      message: "label twinrun.dev/hook and annotation twinrun.dev/running-machine are reserved for Twinrun: create a ProtectedVM instead"
       reason: Forbidden
     - expression: >-
         variables.after.?annotations[?'twinrun.dev/tsc-frequency'].orValue('')
         == variables.before.?annotations[?'twinrun.dev/tsc-frequency'].orValue('')
-      message: "annotation twinrun.dev/tsc-frequency is Twinrun's to write: set minimumClusterTSCFrequency in KubeVirt instead"
+      message: "annotation twinrun.dev/tsc-frequency is reserved for Twinrun: set minimumClusterTSCFrequency in KubeVirt instead"
       reason: Forbidden
     - expression: >-
         object.metadata.?annotations[?variables.original].orValue('')
         == (oldObject == null ? '' : oldObject.metadata.?annotations[?variables.original].orValue(''))
       message: >-
-        annotation twinrun.dev/original is Twinrun's to write: it is what the VirtualMachine was before it was protected; clone one
+        annotation twinrun.dev/original is reserved for Twinrun: it stores the spec from before protection; clone the VirtualMachine
         without it (spec.annotationFilters of the VirtualMachineClone: '*', '!twinrun.dev/*')
       reason: Forbidden
 ---

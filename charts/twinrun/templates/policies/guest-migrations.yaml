@@ -1,7 +1,7 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
-# A live migration takes a guest's QEMU to where no agent expects it, while its standby takes over: two of one guest. Asked for
-# each GuestPair there is.
+# Denies live migration, which would cause split brain: QEMU would move to another node while the standby takes over. Evaluated
+# for each GuestPair.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -23,7 +23,7 @@ spec:
         !params.spec.sides.exists(side, side.vmi.namespace == request.namespace && side.vmi.name == object.spec.?vmiName.orValue(''))
       messageExpression: >-
         'VirtualMachineInstance ' + object.spec.?vmiName.orValue('') + ' is protected by Twinrun and cannot be live-migrated: '
-        + 'annotate its ProtectedVM with twinrun.dev/switchover-to=NODE to move the guest to its other node'
+        + 'annotate its ProtectedVM with twinrun.dev/switchover-to=NODE to move the VM to its other node'
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

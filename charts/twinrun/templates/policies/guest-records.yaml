@@ -1,7 +1,7 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if and .Values.admissionPolicies.enabled .Values.quorum.install (eq .Values.quorum.store "lease") }}
-# The Lease of a guest is what keeps it from running twice. Nobody but the quorum may write it, and nobody may delete it, while there
-# is a GuestPair of that guest; asked for each GuestPair there is. The operator deletes it when the guest is gone.
+# Protects the Lease that prevents split brain. While a VM's GuestPair exists, only the quorum may write it and nobody may delete
+# it. Evaluated for each GuestPair. The operator deletes the Lease after the VM.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -25,13 +25,13 @@ spec:
       expression: >-
         !(request.userInfo.username in
         ['{{ include "twinrun.username" (list . "twinrun-operator") }}', '{{ include "twinrun.username" (list . "twinrun-quorum") }}'])
-    # A request to delete many has none.
+    # A collection delete has no name.
     - name: a-record
       expression: oldObject != null && oldObject.metadata.?labels[?'twinrun.dev/guest'].hasValue()
   validations:
     - expression: params.spec.guest != oldObject.metadata.labels['twinrun.dev/guest']
       messageExpression: >-
-        'guest ' + params.spec.guest + ' is protected, and this is what keeps it from running twice: delete its ProtectedVM instead'
+        'VM ' + params.spec.guest + ' is protected, and this Lease prevents split brain: delete its ProtectedVM instead'
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

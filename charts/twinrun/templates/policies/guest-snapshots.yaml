@@ -1,9 +1,8 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
-# KubeVirt takes snapshots, backups and clones of a VirtualMachine that runs from the volumes of its own instance, and freezes and
-# thaws the guest's file systems there. That is one side of the guest, which may be the one that waits: its disk may be half
-# copied, and a guest that is taken over while it is frozen would be thawed by nobody. A restore puts other volumes under one side.
-# Asked for each ProtectedVM there is in the namespace.
+# Denies KubeVirt snapshots, backups, clones and restores, which act on only one replica. That may be a partially synced standby,
+# and a failover during a file system freeze would leave the guest OS frozen. A restore would replace one replica's volumes.
+# Evaluated for each ProtectedVM in the namespace.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -29,14 +28,14 @@ spec:
         resources: [virtualmachineclones]
         operations: [CREATE]
   variables:
-    # Of all these kinds only a restore has a target that is there already.
+    # Only a restore has an existing VM as its target.
     - name: subject
       expression: >-
         request.resource.resource == 'virtualmachinerestores' ? dyn(object.spec).?target.orValue({})
         : dyn(object.spec).?source.orValue({})
     - name: machine
       expression: "variables.subject.?kind.orValue('') == 'VirtualMachine' ? variables.subject.?name.orValue('') : ''"
-    # One that was recovered has the name of its ProtectedVM.
+    # A recovered VirtualMachine has the name of its ProtectedVM.
     - name: protected
       expression: >-
         params.spec.?recoverFrom.?use.orValue('') == 'Takeover' ? params.metadata.name
@@ -45,7 +44,7 @@ spec:
     - expression: variables.machine == '' || variables.protected != variables.machine
       messageExpression: >-
         'VirtualMachine ' + variables.machine + ' is protected by Twinrun (ProtectedVM ' + params.metadata.name
-        + '), and this would see one of its two sides only: copy its disks with kubectl twinrun export ' + params.metadata.name
+        + '), and this operation would cover only one replica: copy its disks with kubectl twinrun export ' + params.metadata.name
         + ' --live, or end the protection first (kubectl twinrun unprotect)'
       reason: Forbidden
 ---
@@ -58,7 +57,7 @@ metadata:
   {{- include "twinrun.annotations" (list .) }}
 spec:
   policyName: twinrun-guest-snapshots
-  # In the namespace of what is made.
+  # Looked up in the request's namespace.
   paramRef:
     selector: {}
     parameterNotFoundAction: Allow

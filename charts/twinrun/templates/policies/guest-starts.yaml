@@ -1,7 +1,7 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
-# When a guest has migrated, the disks of its VirtualMachine are old, and only the operator changes the template. An instance that is
-# made from the template before that would be a second guest. Asked for each GuestPair there is.
+# After the live protection switch, the VirtualMachine's own disks are stale. A VMI created before the operator updates the
+# template would run a second copy of the VM. Evaluated for each GuestPair.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -28,13 +28,13 @@ spec:
         && params.spec.sides.exists(side, side.vmi.namespace == request.namespace
         && side.vmi.name == object.metadata.?name.orValue(''))
   validations:
-    # A guest that has stayed in this attempt has its newest disks where they were, however long its pair takes to go.
+    # If the VM stayed on the source in this attempt, its disks are current, even while the GuestPair still exists.
     - expression: >-
         params.?status.?sides.orValue([]).exists(side, side.node == params.spec.liveProtection.sourceNode
         && has(side.liveProtection) && side.liveProtection.attempt == params.spec.liveProtection.attempt
         && side.liveProtection.phase == 'Stayed' && side.liveProtection.?reason.orValue('') != 'OwnedElsewhere')
       messageExpression: >-
-        'VirtualMachineInstance ' + object.metadata.name + ' cannot be started while Twinrun migrates its guest, which may run on '
+        'VirtualMachineInstance ' + object.metadata.name + ' cannot be started while Twinrun migrates the VM, which may run on '
         + 'its other node by now: see status.liveProtection of its ProtectedVM'
       reason: Forbidden
 ---

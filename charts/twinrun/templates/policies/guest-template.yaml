@@ -1,8 +1,7 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
-# Both sides of a guest were made from its ProtectedVM's template, and are the same machine. One that is changed while the guest runs
-# would reach the side that is made next, and no other. A guest that was shut down starts on both sides as its template is by then;
-# but its volumes have their names from there, and under others it would find empty ones.
+# Keeps both replicas identical: a template change under a running VM would reach only the next replica created. A stopped VM's
+# template may change, except for its volumes, because renamed volumes would be recreated empty.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -19,7 +18,7 @@ spec:
         resources: [protectedvms]
         operations: [UPDATE]
   matchConditions:
-    # The quorum has a record of a guest before there is one: what never started may be corrected.
+    # The quorum record exists before the first boot. A VM that never started may still be corrected.
     - name: has-run
       expression: >-
         has(oldObject.spec.virtualMachineTemplate) && oldObject.?status.?term.hasValue()
@@ -47,13 +46,13 @@ spec:
         variables.volumesAfter == variables.volumesBefore
         && variables.after.?dataVolumeTemplates.orValue([]) == variables.before.?dataVolumeTemplates.orValue([])
       message: >-
-        spec.virtualMachineTemplate: a guest that has run keeps its volumes, each under its name, for both its sides have their own:
-        copy what is in them (kubectl twinrun export), delete the ProtectedVM, which deletes the volumes that were made for it, and
-        apply it again as it is to be
+        spec.virtualMachineTemplate: volumes cannot change after the first start, because each replica has its own:
+        export them (kubectl twinrun export), delete the ProtectedVM, which deletes the volumes created for it, and
+        apply the new manifest
       reason: Forbidden
     - expression: variables.isDown || variables.after == variables.before
       message: >-
-        spec.virtualMachineTemplate: cannot change while the guest runs, for both its sides have to be the same machine: shut it
+        spec.virtualMachineTemplate: cannot change while the VM is running, because both replicas must match: shut it
         down from inside, change the template, then start it again (kubectl annotate pvm NAME twinrun.dev/start=true)
       reason: Forbidden
 ---

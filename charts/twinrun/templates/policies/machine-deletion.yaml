@@ -1,7 +1,7 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
-# Deleting a protected VirtualMachine deletes one replica, and the other one runs on. This only warns, because a refusal would block
-# the deletion of namespaces and of GitOps applications. The operator guards the last copy.
+# Deleting a protected VirtualMachine removes only one replica. This policy only warns, because a denial would block the deletion
+# of namespaces and GitOps applications. The operator guards the last copy.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -20,7 +20,7 @@ spec:
   validations:
     - expression: oldObject == null || !oldObject.metadata.?annotations[?'twinrun.dev/original'].hasValue()
       message: >-
-        this VirtualMachine is protected, and the VM may run on from its second replica: to delete that too, annotate its
+        this VirtualMachine is protected, and the VM may continue on its second replica: to delete that too, annotate its
         ProtectedVM with twinrun.dev/discard-disks=true and delete it
 ---
 apiVersion: admissionregistration.k8s.io/v1

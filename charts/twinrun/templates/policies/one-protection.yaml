@@ -1,7 +1,7 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
-# A VirtualMachine has one ProtectedVM. Asked for each ProtectedVM there is in the namespace; of two that are made in the same
-# moment the later one says so in its condition Stalled.
+# Allows one ProtectedVM per VirtualMachine. Evaluated for each ProtectedVM in the namespace. If two are created concurrently, the
+# later one becomes Stalled.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -29,7 +29,7 @@ spec:
         : params.spec.?virtualMachineRef.?name.orValue('')) != object.spec.virtualMachineRef.name
       messageExpression: >-
         'spec.virtualMachineRef.name: VirtualMachine ' + object.spec.virtualMachineRef.name + ' is protected by ProtectedVM '
-        + params.metadata.name + ' already: change that one, or delete it first'
+        + params.metadata.name + ' already: edit that ProtectedVM, or delete it first'
       reason: Invalid
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -41,7 +41,7 @@ metadata:
   {{- include "twinrun.annotations" (list .) }}
 spec:
   policyName: twinrun-one-protection
-  # In the namespace of the one that is made.
+  # Looked up in the request's namespace.
   paramRef:
     selector: {}
     parameterNotFoundAction: Allow

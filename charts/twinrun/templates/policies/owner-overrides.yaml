@@ -1,8 +1,7 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
-# An override of the quorum can make two guests visible, so its record has to be true: whoever asks for one does so in his own name,
-# and what was carried out is the operator's to say. Its text begins with the name; the operator takes no text that names another one
-# further on.
+# A quorum override can cause split brain, so its audit record must be accurate. The request must start with the requester's user
+# name, and only the operator records the result. The operator rejects a request that contains a second name.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -30,7 +29,7 @@ spec:
       expression: variables.before[?'twinrun.dev/last-override'].orValue('')
     - name: asked
       expression: variables.after[?'twinrun.dev/force-owner'].orValue('')
-    # As JSON has it.
+    # JSON-escaped.
     - name: name
       expression: request.userInfo.username.replace('\\', '\\\\').replace('"', '\\"')
   validations:
@@ -38,14 +37,13 @@ spec:
         variables.asked in ['', variables.before[?'twinrun.dev/force-owner'].orValue('')]
         || variables.asked.startsWith('{"who":"' + variables.name + '",')
       messageExpression: >-
-        'annotation twinrun.dev/force-owner must begin with the name of whoever writes it, {"who":"' + variables.name
+        'annotation twinrun.dev/force-owner must begin with your user name, {"who":"' + variables.name
         + '",: use kubectl twinrun failover --force-owner'
       reason: Forbidden
-    # One that is made anew, from a backup, brings its own along; and whoever writes the whole object anew leaves it out. The event
-    # and the quorum's record stay.
+    # A restore from backup may include the annotation, and a full replace may drop it. The event and quorum record remain.
     - expression: >-
         oldObject == null || variables.after[?'twinrun.dev/last-override'].orValue('') in ['', variables.last]
-      message: "annotation twinrun.dev/last-override is Twinrun's to write: leave it as it is"
+      message: "annotation twinrun.dev/last-override is reserved for Twinrun: do not change it"
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

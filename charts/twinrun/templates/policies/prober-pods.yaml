@@ -2,8 +2,8 @@
 {{- if and .Values.admissionPolicies.enabled (include "twinrun.probing" .) }}
 {{- $operator := include "twinrun.username" (list . "twinrun-operator") }}
 {{- $image := include "twinrun.image" (list . .Values.image) }}
-# RBAC cannot say which pods somebody may make. Outside its own namespace the operator makes and deletes only probers: without a
-# token, without anything of the node, and with nothing to run but the prober (src/monitoring/core/probing/prober-pod.ts).
+# RBAC cannot restrict a pod's content. Outside its own namespace, the operator may create and delete only prober pods, with no
+# token, no host access and no other command (src/monitoring/core/probing/prober-pod.ts).
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -23,7 +23,7 @@ spec:
     - name: by-the-operator
       expression: request.userInfo.username == '{{ $operator }}'
     {{- if or .Values.vault.enabled .Values.vault.endpoint }}
-    # The pods that fill volumes are there.
+    # Volume restore pods run in this namespace.
     - name: outside-its-namespace
       expression: request.namespace != '{{ .Namespace }}'
     {{- end }}
@@ -38,12 +38,12 @@ spec:
     - expression: >-
         variables.pod.metadata.?name.orValue('').startsWith('twinrun-prober-')
         && variables.pod.metadata.?labels[?'app.kubernetes.io/component'].orValue('') == 'prober'
-      message: Twinrun's operator may make and delete only the pods of probers
+      message: Twinrun's operator may create and delete only prober pods
       reason: Forbidden
     - expression: variables.isDeleted || variables.container.image == '{{ $image }}'
       message: >-
-        a prober has to run the image {{ $image }};
-        if a webhook rewrites images, put what it makes into the chart's value image
+        a prober must run the image {{ $image }};
+        if a webhook rewrites images, set the chart value image to the rewritten name
       reason: Forbidden
     - expression: >-
         variables.isDeleted || (variables.pod.spec.containers.size() == 1 && !has(variables.pod.spec.initContainers)
@@ -54,14 +54,14 @@ spec:
         && variables.container.?env.orValue([]).all(each, !each.name.matches('^(NODE_OPTIONS|NODE_PATH|PATH|LD_.*|OPENSSL_.*)$'))
         && variables.container.?volumeMounts.orValue([]).all(each,
         each.mountPath in ['/etc/twinrun/tls', '/etc/twinrun/credentials']))
-      message: a prober runs nothing but the prober; keep webhooks from adding to pods with app.kubernetes.io/component=prober
+      message: a prober pod may run only the prober; disable webhook injection for pods with app.kubernetes.io/component=prober
       reason: Forbidden
     - expression: >-
         variables.isDeleted || (!variables.pod.spec.?automountServiceAccountToken.orValue(true)
         && variables.pod.spec.?volumes.orValue([]).all(each,
         each.?secret.?secretName.orValue('') == 'twinrun-prober-tls'
         || (has(each.projected) && each.projected.?sources.orValue([]).all(source, has(source.secret)))))
-      message: a prober has no token, and no volumes but its certificate and credentials
+      message: a prober must have no token, and no volumes except its certificate and credentials
       reason: Forbidden
     - expression: >-
         variables.isDeleted || (!variables.pod.spec.?hostNetwork.orValue(false) && !variables.pod.spec.?hostPID.orValue(false)
@@ -71,7 +71,7 @@ spec:
         && !variables.container.?securityContext.?privileged.orValue(false)
         && !variables.container.?securityContext.?allowPrivilegeEscalation.orValue(true)
         && variables.container.?securityContext.?capabilities.?add.orValue([]).size() == 0)
-      message: a prober has no privileges, and nothing of its node
+      message: a prober must have no privileges and no host access
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -107,7 +107,7 @@ spec:
       expression: request.userInfo.username == '{{ $operator }}'
   validations:
     - expression: object.?type.orValue('') == 'kubernetes.io/tls'
-      message: Secret twinrun-prober-tls holds a certificate and nothing else
+      message: Secret twinrun-prober-tls may contain only a certificate
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -1,6 +1,6 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.admissionPolicies.enabled }}
-# The vault keeps for years who started a guest at another site, so the name has to be true.
+# The vault records for years who started a site failover, so the name must be authentic.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:

@@ -17,7 +17,7 @@ spec:
       {{- include "twinrun.selector" "quorum" | nindent 6 }}
   strategy:
     type: RollingUpdate
-    # A new replica finds no node of its own before an old one has gone.
+    # Anti-affinity can leave no node for a new pod until an old one is gone.
     rollingUpdate: { maxSurge: 0, maxUnavailable: 1 }
   template:
     metadata:
@@ -106,7 +106,7 @@ spec:
       volumes:
         - name: run
           emptyDir: { medium: Memory, sizeLimit: 1Mi }
-        # Written by the operator: a replica of a new installation starts when it is there.
+        # Created by the operator. On a new installation, the pod waits for it.
         - name: tls
           secret: { secretName: twinrun-quorum-tls, defaultMode: 0440 }
         {{- if and (eq $quorum.store "etcd") (or (not $quorum.etcd.endpoints) $quorum.etcd.tlsSecret) }}
@@ -120,7 +120,7 @@ spec:
         {{- with $quorum.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      {{- /* Of three replicas on three nodes one at least is on neither node of a pair. */}}
+      {{- /* With three pods on three nodes, at least one is outside any VM's node pair. */}}
       {{- include "twinrun.scheduling" (list "quorum" $quorum "requireApart" "preferControlPlane") | nindent 6 }}
 ---
 apiVersion: v1
@@ -132,7 +132,7 @@ metadata:
     {{- include "twinrun.labels" (list . "quorum") | nindent 4 }}
   {{- include "twinrun.annotations" (list .) }}
 spec:
-  # Agents read its EndpointSlices and ask replicas one by one.
+  # Agents read the EndpointSlices and contact the pods directly.
   clusterIP: None
   selector:
     {{- include "twinrun.selector" "quorum" | nindent 4 }}

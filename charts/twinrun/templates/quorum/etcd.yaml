@@ -1,18 +1,15 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if include "twinrun.ownEtcd" . }}
 {{- /*
-  Three members, each a StatefulSet of its own with a Service of its own: they and the quorum know each other by the Services'
-  addresses, which kubelet puts into the environment (TWINRUN_ETCD_0_SERVICE_HOST ...). With names a failover would wait for the
-  cluster's DNS, which may be on the node that was lost.
-
-  The operator writes both Secrets, signed by an authority that signs nothing else, so that a node's certificate opens no etcd:
-  twinrun-etcd-tls (ca.crt, tls.crt, tls.key; the Services' addresses as subjectAltName; server and client), and
-  twinrun-etcd-client-tls (the same keys; for the quorum).
+Three etcd members, each with its own StatefulSet and Service. They are addressed by Service IP, from the environment
+(TWINRUN_ETCD_0_SERVICE_HOST and so on), because cluster DNS may have failed with the node.
+The operator creates two Secrets with ca.crt, tls.crt and tls.key: twinrun-etcd-tls (server and client, with the Service IPs as
+subjectAltName) and twinrun-etcd-client-tls (for the quorum). They use a dedicated CA, so node certificates cannot access etcd.
 */}}
 {{- $etcd := merge (pick .Values.quorum "nodeSelector" "tolerations") .Values.quorum.etcd }}
 {{- if and .Release.IsInstall (lookup "v1" "Node" "" "") }}
 {{- if lt (len (lookup "v1" "Node" "" "").items) 3 }}
-{{- fail "quorum.store=etcd needs three nodes, and the cluster has fewer: set quorum.store=lease, or name an etcd of your own in quorum.etcd.endpoints" }}
+{{- fail "quorum.store=etcd needs three nodes, and the cluster has fewer: set quorum.store=lease, or specify an external etcd in quorum.etcd.endpoints" }}
 {{- end }}
 {{- end }}
 {{- $members := list }}
@@ -32,7 +29,7 @@ metadata:
     {{- include "twinrun.labels" (list $ "etcd") | nindent 4 }}
   {{- include "twinrun.annotations" (list $) }}
 spec:
-  # A member has to be found before it can become ready.
+  # A member must be reachable before it can become ready.
   publishNotReadyAddresses: true
   selector:
     {{- include "twinrun.selector" "etcd" | nindent 4 }}
@@ -53,7 +50,7 @@ metadata:
 spec:
   replicas: 1
   serviceName: {{ $name }}
-  # Kubernetes would replace all three at once, for it does not know that they are one: the operator evicts one after the other.
+  # Kubernetes would update all three StatefulSets at once, so the operator evicts the members one at a time.
   updateStrategy: { type: OnDelete }
   selector:
     matchLabels:
@@ -95,14 +92,14 @@ spec:
             - --peer-client-cert-auth
             - --heartbeat-interval={{ int $etcd.heartbeatMs }}
             - --election-timeout={{ int $etcd.electionMs }}
-            # A member that comes back does not make the others choose again.
+            # A rejoining member does not trigger an election.
             - --pre-vote=true
-            # Records are small and few; what they were before is nobody's question.
+            # Records are small and few, and their history is not needed.
             - --auto-compaction-mode=revision
             - --auto-compaction-retention=1000
             - --quota-backend-bytes=268435456
           env:
-            # A member calls from the address of its pod, which no certificate can know. The second is the name up to 3.5.
+            # Members connect from pod IPs, which the certificate cannot list. The second name is for etcd 3.5 and older.
             - { name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
             - { name: ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
             {{- with $etcd.extraEnv }}
@@ -161,7 +158,7 @@ metadata:
   {{- include "twinrun.annotations" (list .) }}
 spec:
   maxUnavailable: 1
-  # One that never becomes ready must not keep its replacement away.
+  # An unready member must not block its own replacement.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:

@@ -19,7 +19,7 @@ metadata:
     {{- include "twinrun.labels" (list . "quorum") | nindent 4 }}
   {{- include "twinrun.annotations" (list .) }}
 rules:
-  # The records of guests; none is ever deleted by it. It lists them to limit their number.
+  # Quorum records. The quorum lists them to limit their number, and never deletes them.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, list, create, patch]

@@ -1,5 +1,5 @@
 {{- include "twinrun.prepareValues" . -}}
-{{- /* `helm test`: is the operator ready, are the agents, do the replicas of the quorum answer, does KubeVirt admit the hook. */}}
+{{- /* `helm test` checks that the operator, agents and quorum are ready, and that KubeVirt admits the hook. */}}
 {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $hook = merge $hook .Values.commonAnnotations }}
 apiVersion: v1

@@ -1,6 +1,6 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if or .Values.vault.enabled .Values.vault.endpoint }}
-# What the operator needs besides where guests are recovered from a vault.
+# Additional operator permissions for recovering VMs from a vault.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -12,15 +12,15 @@ rules:
   - apiGroups: [kubevirt.io]
     resources: [virtualmachines]
     verbs: [create]
-  # A volume is filled beside the vault's key, and moves to a claim in the guest's namespace.
+  # A volume is restored in the namespace that has the vault credentials, then rebound in the VM's namespace.
   - apiGroups: [""]
     resources: [persistentvolumes]
     verbs: [patch]
-  # Whose guests may be recovered there (annotation twinrun.dev/may-recover).
+  # To read the consent annotation twinrun.dev/may-recover.
   - apiGroups: [""]
     resources: [namespaces]
     verbs: [get]
-  # The guest of a test is cut off from the network.
+  # To isolate test VMs from the network.
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [list, create, delete]
@@ -39,7 +39,7 @@ roleRef:
 subjects:
   - { kind: ServiceAccount, name: twinrun-operator, namespace: {{ .Namespace | quote }} }
 ---
-# The pods that fill volumes, and how far they are.
+# Volume restore pods and their progress.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -56,7 +56,7 @@ rules:
     resources: [pods/log]
     verbs: [get]
   {{- if include "twinrun.isOpenShift" . }}
-  # These pods write as QEMU's user, and OpenShift admits a fixed user only by constraints that the pod's maker may use.
+  # These pods run as QEMU's user. OpenShift admits a fixed UID only under an SCC that the pod's creator may use.
   - apiGroups: [security.openshift.io]
     resources: [securitycontextconstraints]
     resourceNames: [nonroot-v2]

@@ -1,7 +1,7 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.vault.enabled }}
 {{- $vault := .Values.vault }}
-# The vault's configuration; src/recovery/api/vault-config.ts says what each field means. It takes up a change within two minutes.
+# Vault configuration: see docs/reference/config-files.md. Changes apply within two minutes.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -58,7 +58,7 @@ metadata:
     {{- include "twinrun.labels" (list . "vault") | nindent 4 }}
   {{- include "twinrun.annotations" (list .) }}
 spec:
-  # Two would write to the same points.
+  # A second pod would write to the same recovery points.
   replicas: 1
   serviceName: twinrun-vault
   selector:
@@ -75,13 +75,13 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # A merge of points that is under way is finished or undone.
+      # Time to finish or roll back a merge.
       terminationGracePeriodSeconds: 60
       priorityClassName: {{ $vault.priorityClassName | quote }}
       {{- include "twinrun.pullSecrets" . | nindent 6 }}
       securityContext:
         {{- include "twinrun.podSecurity" . | nindent 8 }}
-        # A volume with many points is not walked through at each start.
+        # Avoids a recursive ownership change at every start.
         fsGroupChangePolicy: OnRootMismatch
       containers:
         - name: vault
@@ -106,7 +106,7 @@ spec:
           livenessProbe:
             {{- include "twinrun.probe" "alive" | nindent 12 }}
             periodSeconds: 30
-            # After a loss of power it looks through its points first. A change of the key takes seconds for each VM.
+            # After a power loss, the vault first checks its points. Key rotation takes seconds per VM.
             initialDelaySeconds: {{ if $vault.previousEncryptionSecret }}3600{{ else }}60{{ end }}
             failureThreshold: 10
           resources:
@@ -138,7 +138,7 @@ spec:
           emptyDir: {}
         - name: config
           configMap: { name: twinrun-vault }
-        # Written by the operator: the vault of a new installation starts when it is there.
+        # Created by the operator. On a new installation, the pod waits for it.
         - name: tls
           secret: { secretName: twinrun-vault-tls, defaultMode: 0440 }
         {{- if $vault.encryptionSecret }}
@@ -157,7 +157,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       {{- include "twinrun.scheduling" (list "vault" $vault) | nindent 6 }}
-  # It stays when the chart is removed: recovery points are what is left of other sites.
+  # Retained on uninstall, because it may have the only copy of another site's data.
   volumeClaimTemplates:
     - metadata:
         name: points

@@ -1,5 +1,5 @@
 {{- include "twinrun.prepareValues" . -}}
-# A takeover stops a VM at another site, so this role is not aggregated to edit or admin. See policies/recovery-starts.yaml.
+# A site failover stops a VM at another site, so this role is not aggregated to edit or admin. See policies/recovery-starts.yaml.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,7 +1,7 @@
 {{- include "twinrun.prepareValues" . -}}
 {{- if .Values.watchdog.enabled }}
 {{- $watchdog := .Values.watchdog }}
-# The watchdog's configuration; src/monitoring/api/watchdog-config.ts says what each field means.
+# Watchdog configuration: see docs/reference/config-files.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -32,7 +32,7 @@ spec:
       labels:
         {{- include "twinrun.labels" (list . "watchdog" $watchdog.podLabels) | nindent 8 }}
       annotations:
-        # It reads its configuration when it starts.
+        # The watchdog reads its configuration only at startup.
         checksum/config: {{ include "twinrun.watchdogConfig" . | sha256sum }}
         {{- with $watchdog.podAnnotations }}
         {{- toYaml . | nindent 8 }}
@@ -49,7 +49,7 @@ spec:
           image: {{ include "twinrun.image" (list . .Values.image) | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
-            # src/main/start.sh has the same flags of Node, and says why.
+            # src/main/start.sh explains these Node.js flags.
             - --optimize-for-size
             - --max-semi-space-size=1
             - --v8-pool-size=1
@@ -90,12 +90,12 @@ spec:
       volumes:
         - name: run
           emptyDir: { medium: Memory, sizeLimit: 1Mi }
-        # On another node it begins with what the Alertmanagers know.
+        # After rescheduling, the watchdog recovers its state from Alertmanager.
         - name: state
           emptyDir: { sizeLimit: 64Mi }
         - name: config
           configMap: { name: twinrun-watchdog }
-        # Written by the operator: the watchdog of a new installation starts when it is there.
+        # Created by the operator. On a new installation, the pod waits for it.
         - name: tls
           secret: { secretName: twinrun-watchdog-tls, defaultMode: 0440 }
         {{- if $watchdog.secret }}
