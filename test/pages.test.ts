@@ -363,9 +363,7 @@ describe("the page about troubleshooting", () => {
   });
 
   test("has a remedy for every reason for which a migration is refused", () => {
-    expect(listReasons(readSection("A migration that is refused")).toSorted()).toEqual(
-      LIVE_PROTECTION_REASONS.toSorted(),
-    );
+    expect(listReasons(readSection("Live protection refusals")).toSorted()).toEqual(LIVE_PROTECTION_REASONS.toSorted());
   });
 
   test.each([
