@@ -55,7 +55,7 @@ async function openScreen(browser: ConsoleBrowser) {
 describePages("the console by keyboard", (browser) => {
   test("the VNC console gets every key until Ctrl+], also across a failover, and no key stays down", async () => {
     const { page, said, sockets, isLetGo, listKeys } = await openScreen(browser());
-    await see(page, "Ctrl+] gives the keyboard back to this page.");
+    await see(page, "Ctrl+] releases the keyboard.");
     const enter = findButton(page, "Use the keyboard");
     await tabAndEnter(enter);
     await page.keyboard.type("gn/");
@@ -69,7 +69,7 @@ describePages("the console by keyboard", (browser) => {
     const { onStream } = browser().api;
     browser().api.onStream = () => 503;
     sockets[0]?.close(4_001, "the guest runs on node-c now: connect again");
-    await see(page, "Connecting again.");
+    await see(page, "Reconnecting.");
     await page.keyboard.type("gn/?");
     browser().api.onStream = onStream;
     await showsGrey(page, 150);
@@ -96,7 +96,7 @@ describePages("the console by keyboard", (browser) => {
     };
     const { page, said } = await browser().openPage("machines/shop/web/serial");
     await see(page, "Connected.");
-    await see(page, "Ctrl+] gives the keyboard back to this page.");
+    await see(page, "Ctrl+] releases the keyboard.");
     const enter = findButton(page, "Use the keyboard");
     await tabAndEnter(enter);
     await page.keyboard.type("gn/?");
@@ -112,15 +112,15 @@ describePages("the console by keyboard", (browser) => {
   test("a VM is protected", async () => {
     const { page, said } = await browser().openPage("machines");
     await see(page, "2 of 5 would stop");
-    await tabAndEnter(page.getByRole("link", { name: "Protect a machine" }));
+    await tabAndEnter(page.getByRole("link", { name: "Protect a VM" }));
     await awaitNodeChoice(page);
-    const machine = page.getByLabel("Machine", { exact: true });
+    const machine = page.getByLabel("Virtual machine", { exact: true });
     await tabTo(machine);
     // A select resets its type-ahead after a second, which can pass between two keys on a busy host.
     await page.keyboard.press("End");
     expect(await machine.inputValue()).toBe("shop/render");
     await page.keyboard.press("ArrowUp");
-    await tabTo(page.getByLabel(/^Restart it once if it runs/));
+    await tabTo(page.getByLabel(/^Restart it once if it is running/));
     await page.keyboard.press("Space");
     await tabAndEnter(findButton(page, "Check"));
     await tabAndEnter(findButton(page, "Protect billing"));
@@ -135,7 +135,7 @@ describePages("the console by keyboard", (browser) => {
   test("a disabled button shows its reason while it has the focus", async () => {
     browser().api.allowsChanges = false;
     const { page } = await browser().openPage("machines/shop/web", { width: 390 });
-    const reason = page.getByText("You have no right to patch protectedvms in shop.").filter({ visible: true });
+    const reason = page.getByText("You have no permission to patch protectedvms in shop.").filter({ visible: true });
     await tabTo(page.getByRole("button", { name: "Switch over to node-c", disabled: true }));
     await reason.waitFor();
     expect(await listDefects(page)).toEqual([]);
@@ -150,15 +150,15 @@ describePages("the console by keyboard", (browser) => {
   test("? and a button list the shortcuts, and / finds a VM from any page", async () => {
     const { page, said } = await browser().openPage("nodes");
     await see(page, "replication-1 to node-c");
-    const list = page.getByRole("dialog", { name: "Keys" });
+    const list = page.getByRole("dialog", { name: "Shortcuts" });
     await page.keyboard.press("?");
-    await list.getByText("Leave a screen or a serial line").waitFor();
+    await list.getByText("Leave the VNC or serial console").waitFor();
     await page.keyboard.press("Escape");
     await awaitNoDialog(page);
-    await tabAndEnter(findButton(page, "Keys"));
+    await tabAndEnter(findButton(page, "Shortcuts"));
     await tabAndEnter(findButton(page, "Close"));
     await awaitNoDialog(page);
-    expect(await hasFocus(findButton(page, "Keys"))).toBe(true);
+    expect(await hasFocus(findButton(page, "Shortcuts"))).toBe(true);
     await page.keyboard.type("/ledger");
     await page.getByRole("link", { name: "ledger" }).waitFor();
     expect([await page.getByLabel("Find a name").inputValue(), ...said]).toEqual(["ledger"]);

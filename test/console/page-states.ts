@@ -65,20 +65,20 @@ const withChange =
 
 /** A form that is checked before the nodes have loaded fails validation. */
 export const awaitNodeChoice = (page: Page): Promise<void> =>
-  page.getByLabel("Runs on").locator("option", { hasText: "node-c" }).waitFor({ state: "attached" });
+  page.getByLabel("Primary node").locator("option", { hasText: "node-c" }).waitFor({ state: "attached" });
 
 export async function fillNewMachine(page: Page): Promise<void> {
   await awaitNodeChoice(page);
   await fill(page, "Name", "wiki");
   await fill(page, "Namespace", "shop");
-  await fill(page, "Address of the image", "https://images.example.org/debian-13.qcow2");
+  await fill(page, "Image URL", "https://images.example.org/debian-13.qcow2");
   await fill(page, "Network", "lan");
 }
 
 /** Selects a VM to protect, once the nodes have loaded. */
 export async function chooseMachine(page: Page, key: string): Promise<void> {
   await awaitNodeChoice(page);
-  await page.getByLabel("Machine", { exact: true }).selectOption(key);
+  await page.getByLabel("Virtual machine", { exact: true }).selectOption(key);
 }
 
 const pressing =
@@ -115,10 +115,10 @@ const shellStates = {
   "console-away": {
     path: "machines",
     act: loseConsoleServer,
-    says: /^The console's server does not answer[.] What you/,
+    says: /^The console server is not responding[.] This data/,
   },
-  "api-away": { path: "machines/shop/web", act: loseApiServer, says: /^The API server does not answer[.] What you/ },
-  keys: { path: "machines", act: pressing("Keys"), says: "Leave a screen or a serial line" },
+  "api-away": { path: "machines/shop/web", act: loseApiServer, says: /^The API server is not responding[.] This data/ },
+  keys: { path: "machines", act: pressing("Shortcuts"), says: "Leave the VNC or serial console" },
 } satisfies Record<string, PageState>;
 
 const machineStates = {
@@ -129,7 +129,7 @@ const machineStates = {
     arrange: withoutRight("protectedvms"),
     says: /^You cannot see the ProtectedVMs/,
   },
-  "machines-changing": { path: "machines", arrange: withChange({}), says: "Go on with the change of web" },
+  "machines-changing": { path: "machines", arrange: withChange({}), says: "Continue changing web" },
   machine: { path: "machines/shop/web", says: "If either node fails now, web keeps running and nobody notices." },
   "machine-menu": { path: "machines/shop/web", act: openMore, says: "Change to HighAvailability" },
   "machine-question": {
@@ -153,7 +153,7 @@ const machineStates = {
       api.allowsChanges = false;
     },
     act: (page) => page.getByRole("button", { name: "Switch over to node-c", disabled: true }).focus(),
-    says: "You have no right to patch protectedvms in shop.",
+    says: "You have no permission to patch protectedvms in shop.",
   },
   "operation-waiting": { path: "machines/shop/web", act: switchOver, says: "Waiting for the operator." },
   "operation-refused": {
@@ -188,7 +188,7 @@ const machineStates = {
   "machine-paused": {
     path: "machines/shop/web",
     arrange: withWeb({ guestState: "Paused" }),
-    says: "the guest is paused",
+    says: "the VM is paused",
   },
   "machine-verifying": {
     path: "machines/shop/web",
@@ -196,7 +196,7 @@ const machineStates = {
     says: "Being verified",
   },
   "machine-test": { path: "machines/plant/mes-recovery-test", arrange: withArrivals, says: "Recovery test" },
-  "machine-missing": { path: "machines/shop/nothing", says: "There is no protected machine of this name." },
+  "machine-missing": { path: "machines/shop/nothing", says: "There is no protected VM with this name." },
   screen: {
     path: "machines/shop/web/screen",
     arrange: (api) => {
@@ -223,7 +223,7 @@ const machineStates = {
     arrange: (api) => {
       api.onStream = () => 503;
     },
-    says: "Connecting again.",
+    says: "Reconnecting.",
   },
   serial: {
     path: "machines/shop/web/serial",
@@ -240,7 +240,7 @@ const machineStates = {
 
 const clusterStates = {
   nodes: { path: "nodes", says: "replication-1 to node-c" },
-  "nodes-question": { path: "nodes", act: pressing("Begin maintenance"), says: "It is recorded, with your name." },
+  "nodes-question": { path: "nodes", act: pressing("Start maintenance"), says: "It is recorded, with your name." },
   "nodes-maintenance": {
     path: "nodes",
     arrange: (api) => {
@@ -276,13 +276,13 @@ const clusterStates = {
     },
     says: "does not reach the preferred quorum",
   },
-  "sites-none": { path: "sites", arrange: withNothing, says: /^No sites are named/ },
+  "sites-none": { path: "sites", arrange: withNothing, says: /^No sites are defined/ },
   "sites-forbidden": {
     path: "sites",
     arrange: withoutRight("splitsitepairs"),
     says: /^You cannot see the SplitSitePairs/,
   },
-  faults: { path: "faults", says: /need somebody/ },
+  faults: { path: "faults", says: /need attention/ },
   "faults-none": { path: "faults", arrange: withNothing, says: "Nothing has failed." },
   incidents: { path: "incidents", says: "See why node-a is off, and switch it on again." },
   "incidents-question": { path: "incidents", act: pressing("Acknowledge"), says: "Acknowledge node/node-a?" },
@@ -291,7 +291,7 @@ const clusterStates = {
     arrange: withNothing,
     says: /^There is no watchdog in namespace twinrun/,
   },
-  activity: { path: "activity", says: /went on from checkpoint/ },
+  activity: { path: "activity", says: /resumed from checkpoint/ },
   "activity-none": {
     path: "activity",
     arrange: withNothing,
@@ -310,7 +310,7 @@ const clusterStates = {
 
 const recoveryStates = {
   recovery: { path: "recovery", arrange: withArrivals, says: "Points are late" },
-  "recovery-none": { path: "recovery", arrange: withNothing, says: /^No guest sends recovery points/ },
+  "recovery-none": { path: "recovery", arrange: withNothing, says: /^No VM sends recovery points/ },
   "recovery-credentials": {
     path: "recovery",
     act: pressing("Credentials for a site", "Save"),
@@ -324,9 +324,13 @@ const recoveryStates = {
   points: { path: "machines/shop/web/points", says: "Test it at plant-hamburg" },
   "points-late": { path: "machines/bank/ledger/points", says: /\(LinkTooSlow\), lasts for/ },
   "points-none": { path: "machines/office/mail/points", says: "Send points" },
-  "points-return": { path: "machines/plant/historian/points", arrange: withArrivals, says: "Return to hamburg" },
-  recover: { path: "recover?guest=shop/till&verb=start", says: "The vault keeps it, with your name." },
-  "recover-wrong": { path: "recover", act: pressing("Check"), says: "Guest must be NAMESPACE/NAME, such as shop/web." },
+  "points-return": { path: "machines/plant/historian/points", arrange: withArrivals, says: "Failback to hamburg" },
+  recover: { path: "recover?guest=shop/till&verb=start", says: "The vault records it, with your name." },
+  "recover-wrong": {
+    path: "recover",
+    act: pressing("Check"),
+    says: "Source VM must be NAMESPACE/NAME, such as shop/web.",
+  },
   "recover-question": {
     path: "recover?guest=shop/till&verb=move",
     act: async (page) => {
@@ -342,7 +346,7 @@ const formStates = {
   "protect-none": {
     path: "protect",
     arrange: withNothing,
-    says: "There is no virtual machine that is not protected already.",
+    says: "There are no unprotected VMs.",
   },
   "protect-impossible": {
     path: "protect",
@@ -353,7 +357,7 @@ const formStates = {
     path: "protect",
     arrange: withoutRight("nodes"),
     act: pressing("Check"),
-    says: /^Runs on must be a name/,
+    says: /^Primary node must be a name/,
   },
   "protect-to-mend": {
     path: "protect",
@@ -364,9 +368,9 @@ const formStates = {
       await chooseMachine(page, "shop/billing");
       await press(page, "Check");
     },
-    says: "Make it although a check failed",
+    says: "Create despite the failed check",
   },
-  create: { path: "create", act: fillNewMachine, says: "It is protected from its first start on." },
+  create: { path: "create", act: fillNewMachine, says: "It is protected from its first boot." },
   "create-iso": {
     path: "create",
     act: (page) => page.getByLabel(/^An ISO/).check(),
@@ -375,9 +379,9 @@ const formStates = {
   "create-template": {
     path: "create",
     act: (page) => page.getByLabel(/^A template/).check(),
-    says: /^A machine of this namespace/,
+    says: /^A stopped, unprotected VM/,
   },
-  "create-wrong": { path: "create", act: pressing("Check"), says: /^Address of the image must begin with/ },
+  "create-wrong": { path: "create", act: pressing("Check"), says: /^Image URL must begin with/ },
   "create-without-cdi": {
     path: "create",
     arrange: (api) => void api.unknown.add("datavolumes"),
@@ -416,7 +420,7 @@ const formStates = {
   "change-begun": {
     path: "machines/shop/web/change",
     arrange: withChange({ isEnded: false }),
-    says: "Forget this change",
+    says: "Discard this change",
   },
   "change-unprotected": { path: "machines/shop/web/change", arrange: withChange({}), says: "Leave it as it is" },
   "change-changed": {
@@ -429,7 +433,7 @@ const formStates = {
     arrange: (api) => {
       api.put(buildImportedVm(now()));
     },
-    says: /keeps its disks/,
+    says: /its disks are fixed/,
   },
 } satisfies Record<string, PageState>;
 

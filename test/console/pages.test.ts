@@ -102,7 +102,7 @@ describePages("the console's pages", (browser) => {
     const confirm = page.getByRole("button", { name: "Kill the primary" });
     await confirm.waitFor();
     expect(await confirm.getAttribute("aria-disabled")).toBe("true");
-    await page.getByLabel("Type web to go on").focus();
+    await page.getByLabel("Type web to confirm").focus();
     await page.keyboard.type("web");
     expect(await confirm.getAttribute("aria-disabled")).toBe("false");
     await page.keyboard.press("Escape");
@@ -125,7 +125,7 @@ describePages("the console's pages", (browser) => {
     const button = page.getByRole("button", { name: "End protection", disabled: true });
     expect((await button.boundingBox())?.x).toBeGreaterThanOrEqual(0);
     await button.click({ force: true });
-    const reason = page.getByText("You have no right to delete protectedvms in shop.").filter({ visible: true });
+    const reason = page.getByText("You have no permission to delete protectedvms in shop.").filter({ visible: true });
     const { x = -1, y = -1, width = 0, height = 0 } = (await reason.boundingBox()) ?? {};
     expect([x >= 0, y >= 0, x + width <= 390, y + height <= 844]).toEqual([true, true, true, true]);
     expect([await page.getByRole("dialog").count(), ...(await listDefects(page))]).toEqual([0]);
@@ -152,7 +152,7 @@ describePages("the console's pages", (browser) => {
     const { api } = browser();
     const { page } = await openState(browser(), "change-unprotected");
     await changeAgainst(page, api, [withMemory("16Gi")]);
-    await see(page, "Somebody else has changed web meanwhile.");
+    await see(page, "Someone else has changed web in the meantime.");
     await see(page, "Memory: 8Gi instead of 16Gi.");
     expect(findSample(api, "VirtualMachine", "web")).toMatchObject(withMemory("16Gi"));
   });
@@ -163,7 +163,7 @@ describePages("the console's pages", (browser) => {
     await see(page, "You cannot see the ProtectedVMs of plant-berlin.");
     browser().api.forbidden.delete("protectedvms");
     await page.getByLabel("Your namespace").fill("shop");
-    await page.getByRole("button", { name: "Look there" }).click();
+    await page.getByRole("button", { name: "Open" }).click();
     await see(page, "1 of 2 would stop if their node failed now.");
   });
 
@@ -202,32 +202,32 @@ describePages("the console's pages", (browser) => {
     const dialog = page.getByRole("dialog");
     const readDialog = (): Promise<string[]> => dialog.locator("h2, [type=submit], [role=alert]").allInnerTexts();
     const answer = await holdPatchAnswers(page);
-    await node.getByRole("button", { name: "Begin maintenance" }).click();
+    await node.getByRole("button", { name: "Start maintenance" }).click();
     await page.getByLabel("Reason").fill("new fans");
     await page.keyboard.press("Enter");
     // The watch delivers the changed node before the request's response arrives.
     await node.getByText(/node-d may be switched off now/).waitFor();
     await see(page, /by anna: new fans/);
-    expect(await readDialog()).toEqual(["Begin the maintenance of node-d?", "Begin maintenance"]);
+    expect(await readDialog()).toEqual(["Start the maintenance of node-d?", "Start maintenance"]);
     expect(await page.getByLabel("Reason").inputValue()).toBe("new fans");
     answer();
     await awaitNoDialog(page);
     await node.getByRole("button", { name: "End maintenance" }).click();
     await dialog.getByRole("button", { name: "End maintenance" }).click();
     await awaitNoDialog(page);
-    await node.getByRole("button", { name: "Begin maintenance" }).waitFor();
+    await node.getByRole("button", { name: "Start maintenance" }).waitFor();
   });
 
   test("a dialog does not perform the opposite action after a concurrent change", async () => {
     const { api } = browser();
     const { page } = await browser().openPage("nodes");
-    await findNodeD(page).getByRole("button", { name: "Begin maintenance" }).click();
+    await findNodeD(page).getByRole("button", { name: "Start maintenance" }).click();
     await page.getByLabel("Reason").focus();
     changeSample(api, "Node", "node-d", { metadata: { annotations: { "twinrun.dev/maintenance": "new fans" } } });
     await findNodeD(page).getByText("In maintenance", { exact: true }).waitFor();
     const dialog = page.getByRole("dialog");
-    expect(await dialog.getByRole("heading").innerText()).toBe("Begin the maintenance of node-d?");
-    await dialog.getByRole("alert").getByText("has changed meanwhile").waitFor();
+    expect(await dialog.getByRole("heading").innerText()).toBe("Start the maintenance of node-d?");
+    await dialog.getByRole("alert").getByText("The state has changed").waitFor();
     await page.keyboard.press("Enter");
     await dialog.getByRole("button", { name: "Cancel" }).click();
     await awaitNoDialog(page);
@@ -297,12 +297,12 @@ describePages("the console's pages", (browser) => {
     expect(screens[0]?.keys).toEqual([0x61, 0xffe1, 0x42]);
     sockets[0]?.close(4_001, "the guest runs on node-c now: connect again");
     await showsGrey(150);
-    await see(page, "The guest runs on node-c now; connected again.");
+    await see(page, "The guest runs on node-c now; reconnected.");
     sockets[1]?.terminate();
-    await see(page, /^Connected again[.]$/);
+    await see(page, /^Reconnected[.]$/);
     // The failed node also carried the connection, so only the status shows the VM's new node.
     changeSample(browser().api, "ProtectedVM", "web", { status: { primary: { node: "node-d" } } });
-    await see(page, "The guest runs on node-d now; connected again.");
+    await see(page, "The VM now runs on node-d; reconnected.");
     expect(said).toEqual([]);
   });
 
@@ -329,7 +329,7 @@ describePages("the console's pages", (browser) => {
     const { page } = await browser().openPage("machines/shop/web");
     await see(page, "Protected");
     await browser().api.close();
-    await see(page, /^The API server does not answer[.] What you see is .* old[.]$/);
-    await see(page, "How it is now, nobody can say from here.");
+    await see(page, /^The API server is not responding[.] This data is .* old[.]$/);
+    await see(page, "Current state unknown.");
   });
 });

@@ -153,7 +153,7 @@ describe("signing in at the provider", () => {
   test("state: a response for another browser does not sign in", async () => {
     const [first, second] = [visit(), visit()];
     const answer = await first.visitProvider((await begin(first)).href, "tenant");
-    const refusal = { status: 401, body: { says: expect.stringContaining("not begun in this browser") } };
+    const refusal = { status: 401, body: { says: expect.stringContaining("started in another browser") } };
     expect(await second.ask("sign-in", { answer })).toMatchObject(refusal);
     await begin(second);
     expect(await second.ask("sign-in", { answer })).toMatchObject(refusal);
@@ -393,7 +393,7 @@ describe("guards", () => {
 
 const chromium = findChromium();
 (chromium === undefined ? test.skip : test)(
-  "in a browser the user comes back to the page that was asked for, and signing out reaches every tab",
+  "in a browser the user comes back to the requested page, and signing out reaches every tab",
   async () => {
     const browser = await launchTrusting(chromium ?? "", certificate);
     try {
@@ -406,7 +406,7 @@ const chromium = findChromium();
       await button.waitFor();
       await page.getByLabel("Token").fill("nobodys-token");
       await page.keyboard.press("Enter");
-      await page.getByRole("alert").getByText("berlin does not know this token").waitFor();
+      await page.getByRole("alert").getByText("berlin rejected this token").waitFor();
       const light = await listDefects(page);
       await page.evaluate("document.documentElement.classList.add('pf-v6-theme-dark')");
       await page.setViewportSize({ width: 390, height: 844 });

@@ -38,7 +38,7 @@ describePages("tasks in the console", (browser) => {
     await chooseMachine(page, "shop/render");
     expect(await page.getByRole("button", { name: "Check" }).getAttribute("aria-disabled")).toBe("true");
     await chooseMachine(page, "shop/billing");
-    await page.getByLabel("Make it although a check failed").check();
+    await page.getByLabel("Create despite the failed check").check();
     await press(page, "Protect billing");
     await page.getByRole("heading", { name: "billing" }).waitFor();
     expect(listChanges(api)).toEqual(["POST shop/protectedvms dry", "POST shop/protectedvms"]);
@@ -52,10 +52,10 @@ describePages("tasks in the console", (browser) => {
 
   test("a running VM is protected with the entered pause limit, if that is valid", async () => {
     const { page, said } = await openState(browser(), "protect");
-    await fill(page, "Longest pause of the move", "5");
+    await fill(page, "Maximum migration pause", "5");
     await press(page, "Check");
     await see(page, "must be a whole number from 10 to 60000");
-    await fill(page, "Longest pause of the move", "800");
+    await fill(page, "Maximum migration pause", "800");
     await press(page, "Check");
     await press(page, "Protect billing");
     await page.getByRole("heading", { name: "billing" }).waitFor();
@@ -80,12 +80,12 @@ describePages("tasks in the console", (browser) => {
     const { page, said } = await browser().openPage("create", {}, ANSWER_REFUSED);
     await fillNewMachine(page);
     await page.keyboard.press("Enter");
-    const shown = parseAllDocuments(await page.getByLabel("YAML of what will be made").innerText()).map(
+    const shown = parseAllDocuments(await page.getByLabel("YAML of the objects to create").innerText()).map(
       (each) => each.toJS() as Record<string, unknown>,
     );
     api.admit = ({ method, path }) => (method === "POST" && path.includes("/protectedvms") ? "not now" : undefined);
     await press(page, "Create and protect wiki");
-    await see(page, "VirtualMachine wiki is made, and stays switched off until it is protected.");
+    await see(page, "VirtualMachine wiki was created, and stays stopped until it is protected.");
     api.admit = () => undefined;
     await press(page, "Check");
     await press(page, "Create and protect wiki");
@@ -104,13 +104,13 @@ describePages("tasks in the console", (browser) => {
     const first = await browser().openPage("machines/shop/web/change");
     await fill(first.page, "Memory", "8Gi");
     await fill(first.page, "Size of disk orders", "200Gi");
-    await fill(first.page, "Network of new card 1", "backup");
+    await fill(first.page, "Network of new NIC 1", "backup");
     await confirm(first.page, "End protection");
     // The dialog unmounts with its form as soon as the task is saved, which may be before the protection is removed.
     await findOne(() => listChanges(api).includes("DELETE shop/protectedvms/web"));
     await first.close();
     const { page, said } = await browser().openPage("machines");
-    await page.getByRole("link", { name: "Go on with the change of web" }).click();
+    await page.getByRole("link", { name: "Continue changing web" }).click();
     await see(page, "web is unprotected. If its node fails, it stops.");
     await confirm(page, "Change it");
     await confirm(page, "Restart and protect");
@@ -143,7 +143,7 @@ describePages("tasks in the console", (browser) => {
     const { api } = browser();
     changeSample(api, "NetworkAttachmentDefinition", "backup", { spec: { config: '{ "type": "kube-ovn" }' } });
     const { page } = await browser().openPage("machines/shop/web/change");
-    await fill(page, "Network of new card 1", "backup");
+    await fill(page, "Network of new NIC 1", "backup");
     await press(page, "End protection");
     await page.getByRole("dialog").getByRole("button", { name: "End protection" }).click();
     await see(page, /kube-ovn/);
@@ -165,7 +165,7 @@ describePages("tasks in the console", (browser) => {
     const { api } = browser();
     api.put(buildImportedVm({ nowMs: Date.now() }));
     const { page } = await browser().openPage("machines/office/archive/change");
-    await fill(page, "Processors", "6");
+    await fill(page, "CPUs", "6");
     await confirm(page, "Change it");
     await confirm(page, "Start");
     expect(findSample(api, "ProtectedVM", "archive")).toMatchObject({
@@ -179,11 +179,11 @@ describePages("tasks in the console", (browser) => {
     const { page, said } = await openState(browser(), "points-return");
     const findWish = (): string | undefined =>
       readText(findSample(api, "ProtectedVM", "historian"), "metadata", "annotations", "twinrun.dev/return");
-    await press(page, "Return it");
-    await page.getByLabel("Type historian to go on").fill("historian");
+    await press(page, "Fail back");
+    await page.getByLabel("Type historian to confirm").fill("historian");
     await page.keyboard.press("Enter");
     await awaitNoDialog(page);
-    await page.getByRole("button", { name: "Call the return off" }).waitFor();
+    await page.getByRole("button", { name: "Cancel failback" }).waitFor();
     expect(findWish()).toBe("true");
     const known = {
       id: "return-1",
@@ -194,7 +194,7 @@ describePages("tasks in the console", (browser) => {
     };
     changeSample(api, "ProtectedVM", "historian", { status: { recovery: { return: known } } });
     await page.getByText("no host asks", { exact: true }).waitFor();
-    await confirm(page, "Call the return off");
+    await confirm(page, "Cancel failback");
     expect(findWish()).toBeUndefined();
     expect(said).toEqual([]);
   });
@@ -208,10 +208,10 @@ describePages("tasks in the console", (browser) => {
     });
     await page.goto(new URL("/plant-hamburg/recover?guest=plant/historian&verb=move", page.url()).href);
     await fill(page, "Reason", "hamburg is back");
-    await fill(page, "Name here", "historian-2");
+    await fill(page, "Target name", "historian-2");
     await press(page, "Check");
     await press(page, "Move plant/historian");
-    await page.getByLabel("Type historian-2 to go on").fill("historian-2");
+    await page.getByLabel("Type historian-2 to confirm").fill("historian-2");
     await page.keyboard.press("Enter");
     await see(page, "On its way");
     expect(new URL(page.url()).pathname).toBe("/plant-hamburg/recovery");
@@ -249,10 +249,10 @@ describePages("tasks in the console", (browser) => {
     api.requests.length = 0;
     await page.getByLabel("Logs", { exact: true }).selectOption("The last hour");
     changeSample(api, "Pod", "twinrun-agent-node-b", { spec: { containers: [{ name: "agent" }] } });
-    await fill(page, "Lines of each container", "2001");
+    await fill(page, "Lines per container", "2001");
     await press(page, "Save");
     await see(page, "the number of lines must be a whole number from 1 to 2000");
-    await fill(page, "Lines of each container", "50");
+    await fill(page, "Lines per container", "50");
     const [download] = await Promise.all([page.waitForEvent("download"), press(page, "Save")]);
     const root = download.suggestedFilename().replace(/[.]tar$/, "");
     const path = await download.path();
@@ -311,7 +311,7 @@ describePages("tasks in the console", (browser) => {
     await confirm(page, "Pause");
     changeSample(api, "ProtectedVM", "web", { status: { guestState: "Paused" } });
     await see(page, /web is paused/i);
-    await confirm(page, "Let it go on");
+    await confirm(page, "Resume");
     await openMore(page);
     await confirm(page, "Change to HighAvailability");
     await see(page, "If either node fails now, web boots on the other one with every write.");
@@ -329,7 +329,7 @@ describePages("tasks in the console", (browser) => {
     };
     const { page } = await browser().openPage("incidents");
     await confirm(page, "Acknowledge");
-    await confirm(page, "Send a test message");
+    await confirm(page, "Send a test notification");
     await see(page, "took it: notify test");
     expect(commands.filter((each) => !each.startsWith("incidents"))).toEqual([
       "ack node/node-a --for=7200s --by=twinrun-console",

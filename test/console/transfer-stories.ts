@@ -109,7 +109,7 @@ const importOva: Story = async (bench, show) => {
   await show("import-refused", page);
   await type(field(page, "Networks"), "lan");
   await page.keyboard.press("Enter");
-  await see(page, "The cluster would take this.");
+  await see(page, "The dry run succeeded.");
   await show("import", page);
   assert.ok(!cluster.listNames("persistentvolumeclaims").includes("billing-disk"));
 
@@ -120,7 +120,7 @@ const importOva: Story = async (bench, show) => {
   await show("import-copying", page);
   await bench.stopServer();
   release();
-  await see(page, "This page tries again by itself.");
+  await see(page, "This page retries automatically.");
   await show("import-waiting", page);
   held = holdAfter(5);
   await bench.startServer();
@@ -135,7 +135,7 @@ const importOva: Story = async (bench, show) => {
   await awaitNodes(page);
   await press(button(page, "Check"));
   await press(button(page, "Import billing"));
-  await see(page, "The disks are there.");
+  await see(page, "The disks are imported.");
   await show("import-done", page);
   assert.ok(readFileSync(cluster.pathOf("billing-disk")).equals(disk), "the volume holds the disk");
   assert.equal(cluster.countFrames("write") - writesBefore, FILLED_BLOCKS.length, "no block was written twice");
@@ -192,7 +192,7 @@ const importOthers: Story = async (bench, show) => {
   await type(field(page, "Name"), "setup");
   await press(page.getByText("More settings"));
   await show("import-iso", page);
-  await type(field(page, "Least size of a volume"), "1Mi");
+  await type(field(page, "Minimum volume size"), "1Mi");
   await page.keyboard.press("Enter");
   await press(button(page, "Import setup"));
   await see(page, "The volume setup in namespace shop holds the image.");
@@ -243,11 +243,11 @@ const exportAll: Story = async (bench, show) => {
 
   cluster.denied.add("get pods/exec");
   let page = await bench.openTab("machines/shop/web/export");
-  await see(page, "You have no right to get pods/exec in namespace shop");
+  await see(page, "You have no permission to get pods/exec in namespace shop");
   await show("export-refused", page);
   cluster.denied.clear();
   await press(button(page, "Check again"));
-  await see(page, "web runs, so it is paused");
+  await see(page, "web is running, so it is paused");
   await show("export", page);
   const readsBefore = cluster.countFrames("read");
   const held = cluster.holdAt(() => cluster.isPaused);
@@ -256,7 +256,7 @@ const exportAll: Story = async (bench, show) => {
   await see(page, "web is paused while its disk is compared");
   await show("export-paused", page);
   await press(button(page, "Stop"));
-  await see(page, "Stopped. What has arrived stays.");
+  await see(page, "Stopped. Progress is saved.");
   await show("export-stopped", page);
   await closeTab(bench, page);
   release();

@@ -38,7 +38,7 @@ export const viewStates = {
       api.put(...buildManyVms(12, { nowMs: Date.now() }));
       changeSample(api, "Pod", "twinrun-agent-node-d", { status: { conditions: [] } });
     },
-    act: clicking("Runs 16 guests"),
+    act: clicking("Runs 16 VMs"),
     says: "load/vm-11",
   },
   "faults-forbidden": { path: "faults", arrange: withoutMachines, says: /^You cannot see the ProtectedVMs/ },

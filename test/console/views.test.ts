@@ -7,7 +7,7 @@ import { describePages, see } from "./page-suite.ts";
 import { buildManyVms, buildPairOfWeb, buildSampleCluster, changeSample, findSample } from "./sample-clusters.ts";
 import { playWatchdog } from "./sample-installation.ts";
 
-const NOT_KNOWN = "How it is now, nobody can say from here.";
+const NOT_KNOWN = "Current state unknown.";
 const now = () => ({ nowMs: Date.now() });
 const readSentence = (page: Page): Promise<string> => page.locator(".tw-head__sentence").innerText();
 /** A page's watches end one by one, so its alert may appear before its summary changes. */
@@ -24,7 +24,7 @@ async function visit(page: Page, name: string): Promise<void> {
   await page.getByRole("heading", { name, level: 1 }).waitFor();
 }
 
-describePages("what the console's pages tell", (browser) => {
+describePages("the console's views", (browser) => {
   test("a page that may not see the VMs gives no all-clear, and does not load for ever", async () => {
     browser().api.forbidden.add("protectedvms").add("events");
     const { page } = await browser().openPage("machines");
@@ -33,9 +33,9 @@ describePages("what the console's pages tell", (browser) => {
       await see(page, /^You cannot see the ProtectedVMs/);
       await awaitNotKnown(page);
     }
-    await see(page, "No event can be seen from here.");
+    await see(page, "Events are unavailable.");
     await visit(page, "Nodes");
-    await see(page, "What its loss would mean is not known.");
+    await see(page, "The impact of its failure is unknown.");
     expect(await page.getByText("No guest would stop").count()).toBe(0);
   });
 
@@ -55,13 +55,13 @@ describePages("what the console's pages tell", (browser) => {
     const { page } = await browser().openPage("machines");
     await page.getByLabel("Cluster", { exact: true }).selectOption("plant-hamburg");
     await visit(page, "Activity");
-    await see(page, "Nothing is under way.");
+    await see(page, "Nothing is in progress.");
     await visit(page, "Faults");
     await see(page, "Nothing has failed.");
     await second.close();
     for (const name of ["Faults", "Activity", "Virtual machines"]) {
       await visit(page, name);
-      await see(page, /^The API server does not answer/);
+      await see(page, /^The API server is not responding/);
       await awaitNotKnown(page);
       await page.locator(".tw-old").waitFor();
     }
@@ -83,7 +83,7 @@ describePages("what the console's pages tell", (browser) => {
     second.put(findSample(browser().api, "ProtectedVM", "ledger"));
     await others.getByText("1 needs somebody, 3 protected.").waitFor();
     await second.close();
-    await others.locator(".tw-cluster--unseen", { hasText: /Does not answer[.] \d+s ago: 1 needs somebody/ }).waitFor();
+    await others.locator(".tw-cluster--unseen", { hasText: /Not responding[.] \d+s ago: 1 needs somebody/ }).waitFor();
     expect(await readSentence(page)).toBe("2 of 5 would stop if their node failed now.");
     await page.getByLabel("Cluster", { exact: true }).selectOption("plant-hamburg");
     await see(page, NOT_KNOWN);
@@ -99,21 +99,21 @@ describePages("what the console's pages tell", (browser) => {
     const { page } = await browser().openPage("machines");
     await see(page, "No virtual machine is protected yet");
     await press(page, "Watch plant-hamburg");
-    await findOthers(page).locator(".tw-cluster--unseen", { hasText: "Needs a sign-in." }).waitFor();
+    await findOthers(page).locator(".tw-cluster--unseen", { hasText: "Sign-in required." }).waitFor();
   });
 
   test("the added latency is plotted as metrics arrive, and their age is shown", async () => {
     const { page, said } = await browser().openPage("machines/shop/web");
     await see(page, "added latency since this page was opened");
     await see(page, "your limit, 50 ms");
-    await see(page, /^These figures were there when the page was opened, \d+s ago/);
+    await see(page, /^Metrics unchanged since the page was opened \d+s ago/);
     const checkpoint = { epoch: 8_505_600, addedLatency: { p50Ms: 40, p99Ms: 80 } };
     changeSample(browser().api, "ProtectedVM", "web", { status: { checkpoint } });
-    await see(page, /^These figures came \d+s ago/);
+    await see(page, /^Metrics updated \d+s ago/);
     await page.locator(".tw-hour").getByText("80 ms").waitFor();
     expect(await page.locator(".tw-hour .tw-curve__line").count()).toBeGreaterThan(0);
     await page.locator(".tw-hour").focus();
-    while (!(await page.locator(".tw-hour__head").innerText()).includes("added latency 40 ms, 1 in 100 above 80 ms")) {
+    while (!(await page.locator(".tw-hour__head").innerText()).includes("added latency 40 ms, p99 80 ms")) {
       await page.keyboard.press("ArrowRight", { delay: 250 });
     }
     expect(said).toEqual([]);
@@ -125,7 +125,7 @@ describePages("what the console's pages tell", (browser) => {
     const clear = async (button: string): Promise<unknown> => {
       api.requests.length = 0;
       await press(page, button);
-      await page.getByRole("dialog").getByRole("button", { name: "Use it again" }).click();
+      await page.getByRole("dialog").getByRole("button", { name: "Return to service" }).click();
       await awaitNoDialog(page);
       return api.requests.findLast(({ method }) => method === "PATCH")?.body;
     };
@@ -165,11 +165,11 @@ describePages("what the console's pages tell", (browser) => {
     api.put(...buildPairOfWeb(now()));
     const { page } = await browser().openPage("activity");
     await fill(page, "Find a name", "nothing");
-    await see(page, "there are none of such a name.");
+    await see(page, "there are none for that name.");
     await fill(page, "Find a name", "web");
     await see(page, "You cannot see its events in twinrun.");
     await see(page, "VirtualMachineInstance web-node-c The instance has started.");
-    await see(page, "The guest runs alone.");
+    await see(page, "The VM is running without a standby.");
     expect(await page.locator(".tw-log li").count()).toBe(3);
     const listSelectors = (): readonly unknown[] =>
       api.requests
@@ -190,10 +190,10 @@ describePages("what the console's pages tell", (browser) => {
     await press(page, "Acknowledge in advance");
     const submit = page.getByRole("dialog").getByRole("button", { name: "Acknowledge" });
     await fill(page, "Incident", "node/node-d");
-    await fill(page, "No notices for", "31d");
+    await fill(page, "Silence for", "31d");
     await submit.click();
-    await see(page, "of up to 30d");
-    await fill(page, "No notices for", "12d6h");
+    await see(page, "up to 30d");
+    await fill(page, "Silence for", "12d6h");
     await submit.click();
     await see(page, "took it: ack node/node-d");
     expect(commands.filter((each) => each.startsWith("ack"))).toEqual([
@@ -223,7 +223,7 @@ describePages("what the console's pages tell", (browser) => {
     api.remove(findSample(api, "Pod", "twinrun-agent-node-d"));
     await findNode(page, "node-d").getByText("It has no agent").waitFor();
     api.put(...buildManyVms(12, now()));
-    await node.getByText("Standby of 15 guests").click();
+    await node.getByText("Standby of 15 VMs").click();
     await node.getByRole("link", { name: "load/vm-11" }).click();
     await page.getByRole("heading", { name: "vm-11" }).waitFor();
     expect(said).toEqual([]);

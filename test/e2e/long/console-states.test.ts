@@ -34,7 +34,7 @@ describePages("every state of the console's pages", (browser) => {
     };
     const { page, said } = await browser().openPage(path, { width: 390 });
     if (name === "recover") {
-      expect(await page.getByLabel("Guest", { exact: true }).inputValue()).toBe(HARMFUL);
+      expect(await page.getByLabel("Source VM", { exact: true }).inputValue()).toBe(HARMFUL);
     } else if (name === "protect" || name === "create") {
       await page.locator("option", { hasText: HARMFUL }).first().waitFor({ state: "attached" });
     } else if (name === "export") {

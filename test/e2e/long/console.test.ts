@@ -231,10 +231,10 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
       await page.getByLabel(/^A template/).check();
       await page.getByLabel("Template", { exact: true }).selectOption("pattern");
       await fill(page, "Storage class", "lab-local");
-      await fill(page, "Runs on", nodes.follower);
-      await fill(page, "Has its copy on", nodes.third);
+      await fill(page, "Primary node", nodes.follower);
+      await fill(page, "Standby node", nodes.third);
       await page.getByText("Limits and recovery points").click();
-      await fill(page, "Silence that counts as a loss", String(detectionTimeoutMs));
+      await fill(page, "Failure detection timeout", String(detectionTimeoutMs));
       await press(page, "Check");
       await press(page, "Create and protect wiki");
       await locateProtected(page).waitFor();

@@ -90,13 +90,13 @@ describeOnCluster(import.meta.filename)("a newcomer without a terminal", () => {
     await field("Token").fill(await create(tenantNamespace, "token", "newcomer"));
     await button("Sign in").click();
     await field("Your namespace").fill(tenantNamespace);
-    await button("Look there").click();
-    await page.getByRole("link", { name: "Import a machine" }).click();
+    await button("Open").click();
+    await page.getByRole("link", { name: "Import a VM" }).click();
     await field("Files").setInputFiles(file("billing.qcow2"));
     await field("Memory").fill("128Mi");
     await field("Networks").fill("lan");
-    await field("Runs on").fill("node-a");
-    await field("Has its copy on").fill("node-b");
+    await field("Primary node").fill("node-a");
+    await field("Standby node").fill("node-b");
     await button("Check").click();
     await button(`Import ${guest}`).click();
     await see(/MiB, [0-9.]+ MiB/);

@@ -186,18 +186,18 @@ describe("import", () => {
 
   test.each([
     {
-      what: "a node that is not there",
+      what: "a nonexistent node",
       request: importing("copy", {}, { nodes: "node-a,node-z" }),
       says: "node-z",
     },
     { what: "no memory", request: importing("copy", {}, { memory: undefined }), says: "--memory" },
     {
-      what: "a name that is none",
+      what: "an invalid name",
       request: importing("copy", { isVolumeOnly: true, texts: { name: ".." } }),
       says: "--name",
     },
     {
-      what: "a namespace that is none",
+      what: "an invalid namespace",
       request: importing("copy", { namespace: "a/b" }),
       says: "namespace",
     },
@@ -207,13 +207,13 @@ describe("import", () => {
       says: /work-dir/,
     },
     {
-      what: "a template that is none",
+      what: "an invalid template",
       request: importing("copy", { template: { name: "a.yaml", content: 1 } }),
       says: "a.yaml",
     },
     { what: "another cluster", request: importing("copy", { cluster: "four" }), says: [] },
     {
-      what: "a missing right",
+      what: "a missing permission",
       request: importing("copy"),
       denied: "get pods/exec",
       says: ["pods/exec", "shop"],
@@ -256,9 +256,9 @@ describe("export", () => {
   });
 
   test.each([
-    { what: "without the user's yes", request: exporting({ isLive: false }), says: ["db", "node-a"] },
+    { what: "without the user's confirmation", request: exporting({ isLive: false }), says: ["db", "node-a"] },
     {
-      what: "for a user who could not let it go on",
+      what: "for a user who could not resume it",
       request: exporting(),
       denied: "update virtualmachineinstances/unpause",
       says: [],

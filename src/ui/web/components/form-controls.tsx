@@ -130,7 +130,7 @@ export function LongTextField(field: FieldProps): ReactNode {
 }
 
 /** An option is a name, or a value with its label. */
-type Option = string | readonly [value: string, says: string];
+type Option = string | readonly [value: string, label: string];
 
 export function SelectField({ options, ...field }: FieldProps & { readonly options: readonly Option[] }): ReactNode {
   const pairs = options.map((option) => (typeof option === "string" ? ([option, option] as const) : option));
@@ -152,7 +152,7 @@ export function SelectField({ options, ...field }: FieldProps & { readonly optio
 
 type RadioFieldProps = Bound & {
   readonly says: string;
-  readonly options: readonly (readonly [value: string, word: string, means: string])[];
+  readonly options: readonly (readonly [value: string, title: string, description: string])[];
 };
 
 export function RadioField({ says, options, value, onChange }: RadioFieldProps): ReactNode {

@@ -3,7 +3,7 @@ import { type ReactNode } from "react";
 import { StateMark } from "./state-mark.tsx";
 
 type StepListProps = {
-  readonly steps: readonly (readonly [word: string, means: string])[];
+  readonly steps: readonly (readonly [title: string, description: string])[];
   /** The index of the current step, or the number of steps when all are done. */
   readonly due: number;
   /** The content below the current step. */

@@ -67,7 +67,7 @@ type TransferRadiosProps = {
   readonly form: FilledForm;
   readonly name: string;
   readonly legend: string;
-  readonly options: readonly (readonly [value: string, says: string, means: string])[];
+  readonly options: readonly (readonly [value: string, label: string, description: string])[];
 };
 
 export function TransferRadios({ form, name, legend, options }: TransferRadiosProps): ReactNode {
