@@ -1,7 +1,7 @@
 /**
  * Takes the screenshots for docs/guides/console.md, from a sample cluster whose names are invented: `make pictures`.
  *
- * usage: node test/console/pictures.ts DIRECTORY [STATE... [dark] [WIDTH]]      STATE (page-states.ts): only these, at full height
+ * usage: node test/console/pictures.ts DIRECTORY [STATE... [dark] [WIDTH]]      STATE (page-states.ts): only these, full height
  */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -86,12 +86,12 @@ function tellWay(
   narrator.table("A way through the console, in a browser on this computer", [
     ["1 sign in", `${welcome.address} (${entrance}); accept the lab's certificate, and paste the token`],
     ["  or, without a token", addresses.laptop],
-    ["2 import", `"Import a machine": ${welcome.diskPath}`],
+    ["2 import", `"Import a VM": ${welcome.diskPath}`],
     ["", form],
     ["3 protect", '"Protect wiki", when its disk is there'],
     ["4 cut the power", `of node-a, at ${addresses.power}`],
     ["5 watch", "the page of wiki, and its screen"],
-    ["protect a machine that runs", 'billing, with "Protect a machine"'],
+    ["protect a machine that runs", 'billing, with "Protect a VM"'],
     ["create a machine", `from the image ${WEB_IMAGES}/${webImageName}, with a disk of 1Gi`],
   ]);
 }
