@@ -14,14 +14,14 @@ metadata:
     app.kubernetes.io/version: 0.2.0
     helm.sh/chart: twinrun-0.2.0
     pod-security.kubernetes.io/enforce: privileged
-    # Two interfaces with one MAC are what protection is made of, not a mistake to report.
+    # Both replicas intentionally share a MAC address.
     mutatevirtualmachines.kubemacpool.io: ignore
   annotations:
-    # Replicas of earlier releases may be in it, so only an administrator deletes it.
+    # May contain replicas from 0.1.0, so only an administrator deletes it.
     helm.sh/resource-policy: keep
 ---
 # Source: twinrun/templates/network-policies.yaml
-# From anywhere: agents come from the networks of their nodes. Who has no certificate is not answered; the console asks for a token.
+# Any source, because agents use the host network. Clients need a certificate or, for the console, a token.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -47,7 +47,7 @@ spec:
         - { port: 10250, protocol: TCP }
 ---
 # Source: twinrun/templates/network-policies.yaml
-# From anywhere: agents come from the networks of their nodes. Who has no certificate is not answered; the console asks for a token.
+# Any source, because agents use the host network. Clients need a certificate or, for the console, a token.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -106,7 +106,7 @@ spec:
               app.kubernetes.io/component: etcd
       ports:
         - { port: 2380, protocol: TCP }
-        # A member looks at the version of the others there when it starts.
+        # A starting member checks its peers' versions on this port.
         - { port: 2379, protocol: TCP }
   egress:
     - to:
@@ -195,7 +195,7 @@ metadata:
     helm.sh/chart: twinrun-0.2.0
 spec:
   maxUnavailable: 1
-  # One that never becomes ready must not keep its replacement away.
+  # An unready member must not block its own replacement.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:
@@ -301,7 +301,7 @@ data:
           {
             "name": "guest",
             "type": "query",
-            "label": "Guest",
+            "label": "VM",
             "multi": true,
             "includeAll": true,
             "allValue": ".*",
@@ -320,7 +320,7 @@ data:
       "panels": [
         {
           "id": 1,
-          "title": "Guests with a standby in sync",
+          "title": "VMs with a standby in sync",
           "type": "stat",
           "datasource": {
             "type": "prometheus",
@@ -349,7 +349,7 @@ data:
         },
         {
           "id": 2,
-          "title": "Guests without one",
+          "title": "Unprotected VMs",
           "type": "stat",
           "datasource": {
             "type": "prometheus",
@@ -378,7 +378,7 @@ data:
         },
         {
           "id": 3,
-          "title": "Takeovers in the last day",
+          "title": "Failovers in the last day",
           "type": "stat",
           "datasource": {
             "type": "prometheus",
@@ -407,7 +407,7 @@ data:
         },
         {
           "id": 4,
-          "title": "Agents that answer",
+          "title": "Agents up",
           "type": "stat",
           "datasource": {
             "type": "prometheus",
@@ -436,7 +436,7 @@ data:
         },
         {
           "id": 5,
-          "title": "Latency added to what the guest sends",
+          "title": "Added output latency",
           "type": "timeseries",
           "datasource": {
             "type": "prometheus",
@@ -470,7 +470,7 @@ data:
         },
         {
           "id": 6,
-          "title": "The guest stands still for a checkpoint",
+          "title": "Checkpoint pause",
           "type": "timeseries",
           "datasource": {
             "type": "prometheus",
@@ -533,7 +533,7 @@ data:
         },
         {
           "id": 8,
-          "title": "Pages to copy for a checkpoint",
+          "title": "Dirty pages per checkpoint",
           "type": "timeseries",
           "datasource": {
             "type": "prometheus",
@@ -562,7 +562,7 @@ data:
         },
         {
           "id": 9,
-          "title": "Sent to the standby",
+          "title": "Replication throughput",
           "type": "timeseries",
           "datasource": {
             "type": "prometheus",
@@ -591,7 +591,7 @@ data:
         },
         {
           "id": 10,
-          "title": "Age of the newest state the standby has",
+          "title": "Replication lag",
           "type": "timeseries",
           "datasource": {
             "type": "prometheus",
@@ -620,7 +620,7 @@ data:
         },
         {
           "id": 11,
-          "title": "What the standby holds",
+          "title": "Standby sync progress",
           "type": "timeseries",
           "datasource": {
             "type": "prometheus",
@@ -654,7 +654,7 @@ data:
         },
         {
           "id": 12,
-          "title": "Round trip between nodes",
+          "title": "Round-trip time between nodes",
           "type": "timeseries",
           "datasource": {
             "type": "prometheus",
@@ -683,7 +683,7 @@ data:
         },
         {
           "id": 13,
-          "title": "Memory of agents and engines",
+          "title": "Agent and engine memory",
           "type": "timeseries",
           "datasource": {
             "type": "prometheus",
@@ -712,7 +712,7 @@ data:
         },
         {
           "id": 14,
-          "title": "Processor time of agents and engines",
+          "title": "Agent and engine CPU",
           "type": "timeseries",
           "datasource": {
             "type": "prometheus",
@@ -741,7 +741,7 @@ data:
         },
         {
           "id": 15,
-          "title": "Probes: 99th percentile and objective",
+          "title": "Probes: 99th percentile and SLO",
           "type": "timeseries",
           "datasource": {
             "type": "prometheus",
@@ -769,7 +769,7 @@ data:
             {
               "refId": "B",
               "expr": "max by (namespace, name, probe) (twinrun_probe_objective_seconds) and on (namespace, name) twinrun_protected_vm_running{guest=~\"$guest\"}",
-              "legendFormat": "{{namespace}}/{{name}} {{probe}} objective"
+              "legendFormat": "{{namespace}}/{{name}} {{probe}} SLO"
             }
           ]
         },
@@ -810,7 +810,7 @@ data:
         },
         {
           "id": 17,
-          "title": "Probes: requests that fail",
+          "title": "Probes: failed requests",
           "type": "timeseries",
           "datasource": {
             "type": "prometheus",
@@ -5358,7 +5358,7 @@ metadata:
     app.kubernetes.io/version: 0.2.0
     helm.sh/chart: twinrun-0.2.0
 rules:
-  # Its certificate. Approving and signing is the operator's.
+  # The agent requests its certificate; the operator approves and signs it.
   - apiGroups: [certificates.k8s.io]
     resources: [certificatesigningrequests]
     verbs: [create, get, list, watch]
@@ -5381,7 +5381,7 @@ rules:
   - apiGroups: [twinrun.dev]
     resources: [protectedvms]
     verbs: [create, update, patch, delete, deletecollection]
-  # Whoever sees a screen can type there, too. KubeVirt gives this right to the same roles.
+  # Console access includes keyboard input. KubeVirt grants it to the same roles.
   - apiGroups: [subresources.twinrun.dev]
     resources: [protectedvms/screen, protectedvms/serial]
     verbs: [get]
@@ -5408,14 +5408,14 @@ rules:
   - apiGroups: [twinrun.dev]
     resources: [protectedvms/status]
     verbs: [get]
-  # Of the cluster: who names them for a guest has to see them; to change them is for administrators of the cluster.
+  # Cluster-scoped: users read these in order to reference them, but only cluster administrators change them.
   - apiGroups: [twinrun.dev]
     resources: [splitsitepairs, drpolicies]
     verbs: [get, list, watch]
 ---
 # Source: twinrun/templates/aggregated-roles.yaml
-# What `kubectl twinrun import` and `export` need besides. A WebSocket to a pod begins with a GET, and since Kubernetes 1.35 takes
-# `create` as well.
+# Additional permissions for `kubectl twinrun import` and `export`. A WebSocket to a pod needs `get` and, since Kubernetes 1.35,
+# also `create`.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -5450,7 +5450,7 @@ rules:
     verbs: [update]
 ---
 # Source: twinrun/templates/operator/probing.yaml
-# What the operator needs besides where guests are probed. policies/prober-pods.yaml limits it to the probers' pods.
+# Additional operator permissions for probing. policies/prober-pods.yaml restricts them to prober pods.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -5467,18 +5467,18 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [create, delete]
-  # The probers' certificate. With a name, create is good for server-side apply alone.
+  # The probers' certificate. With resourceNames, `create` allows only server-side apply.
   - apiGroups: [""]
     resources: [secrets]
     resourceNames: [twinrun-prober-tls]
     verbs: [get, create, patch, delete]
-  # The Services that guests depend on.
+  # The Services that VMs depend on.
   - apiGroups: [""]
     resources: [services]
     verbs: [get]
 ---
 # Source: twinrun/templates/operator/rbac.yaml
-# What it does wherever there are guests.
+# Cluster-wide permissions.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -5508,11 +5508,11 @@ rules:
   - apiGroups: [kubevirt.io]
     resources: [virtualmachineinstances]
     verbs: [get, list, watch, create, update, patch, delete]
-  # What becomes of guests whose node is drained, if their VirtualMachine does not say.
+  # The default eviction strategy, for VMs that specify none.
   - apiGroups: [kubevirt.io]
     resources: [kubevirts]
     verbs: [list]
-  # Why the pod of a guest does not start.
+  # To report why a VM's pod does not start.
   - apiGroups: [""]
     resources: [pods]
     verbs: [list, watch]
@@ -5520,32 +5520,32 @@ rules:
   - apiGroups: [""]
     resources: [events]
     verbs: [list, watch]
-  # Whether a VM's network can follow it.
+  # To check that a VM's network supports failover.
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
     verbs: [list, watch]
-  # Adopted ones; it makes none and deletes none.
+  # Adopted VirtualMachines are modified, but never created or deleted.
   - apiGroups: [kubevirt.io]
     resources: [virtualmachines]
     verbs: [get, list, watch, update, patch]
   - apiGroups: [subresources.kubevirt.io]
     resources: [virtualmachineinstances/unfreeze]
     verbs: [update]
-  # What it passes on to users who may get protectedvms/screen and protectedvms/serial.
+  # Proxied to users who may get protectedvms/screen and protectedvms/serial.
   - apiGroups: [subresources.kubevirt.io]
     resources: [virtualmachineinstances/vnc, virtualmachineinstances/console]
     verbs: [get]
-  # How it authenticates API servers.
+  # To authenticate API servers.
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [extension-apiserver-authentication]
     verbs: [get]
-  # What API servers trust of it.
+  # To publish the caBundle.
   - apiGroups: [apiregistration.k8s.io]
     resources: [apiservices]
     resourceNames: [v1alpha1.subresources.twinrun.dev]
     verbs: [get, patch]
-  # Whether a user may open a screen, and whether a VM's service account may clone a volume.
+  # To authorize console access and volume clones.
   - apiGroups: [authorization.k8s.io]
     resources: [subjectaccessreviews]
     verbs: [create]
@@ -5566,7 +5566,7 @@ rules:
   - apiGroups: [""]
     resources: [secrets, configmaps]
     verbs: [get]
-  # Of volumes: on which nodes they can be used.
+  # To read the node affinity of volumes.
   - apiGroups: [""]
     resources: [nodes, persistentvolumes]
     verbs: [get, list, watch]
@@ -5586,7 +5586,7 @@ rules:
     verbs: [approve, sign]
 ---
 # Source: twinrun/templates/operator/services.yaml
-# What the operator needs to route a VM's Services to the running replica. policies/service-routing.yaml limits these rights.
+# Permissions to route a VM's Services to its primary. policies/service-routing.yaml restricts them.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -5604,13 +5604,13 @@ rules:
   - apiGroups: [""]
     resources: [pods, pods/status]
     verbs: [patch]
-  # It deletes none, but with OwnerReferencesPermissionEnforcement, as on OpenShift, a change of owner needs that right.
+  # Only to change the owner, which needs `delete` under OwnerReferencesPermissionEnforcement, as on OpenShift.
   - apiGroups: [""]
     resources: [services]
     verbs: [list, watch, patch, delete]
 ---
 # Source: twinrun/templates/vault/takeover-role.yaml
-# A takeover stops a VM at another site, so this role is not aggregated to edit or admin. See policies/recovery-starts.yaml.
+# A site failover stops a VM at another site, so this role is not aggregated to edit or admin. See policies/recovery-starts.yaml.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -5708,7 +5708,7 @@ subjects:
   - { kind: ServiceAccount, name: twinrun-operator, namespace: "twinrun" }
 ---
 # Source: twinrun/templates/agent/rbac.yaml
-# What a node's agent may is what a thief of the node's token may. Whose report it may write is said by a policy.
+# Minimal permissions, because a compromised node exposes this token. A policy limits each agent to its own node's reports.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -5729,11 +5729,11 @@ rules:
   - apiGroups: [twinrun.dev]
     resources: [guestpairs/status]
     verbs: [patch]
-  # Where the replicas of the quorum are.
+  # Quorum endpoint discovery.
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [get, list, watch]
-  # The authority's certificate.
+  # The CA certificate.
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [twinrun-ca]
@@ -5761,7 +5761,7 @@ rules:
     verbs: [get]
 ---
 # Source: twinrun/templates/operator/rbac.yaml
-# What it does in its own namespace only.
+# Permissions in the release namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -5779,14 +5779,14 @@ rules:
   - apiGroups: [twinrun.dev]
     resources: [guestpairs]
     verbs: [get, list, watch, create, update, patch, delete]
-  # Reports of nodes that are no side any more.
+  # To remove the reports of nodes that no longer have a replica.
   - apiGroups: [twinrun.dev]
     resources: [guestpairs/status]
     verbs: [update, patch]
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch]
-  # Members of etcd and agents are replaced one after the other, as guests allow. Names of agents' pods are not known beforehand.
+  # Rolling replacement of etcd members and agents. Agent pod names are not known in advance.
   - apiGroups: [apps]
     resources: [statefulsets, daemonsets, controllerrevisions]
     verbs: [list]
@@ -5797,15 +5797,15 @@ rules:
   - apiGroups: [""]
     resources: [services]
     verbs: [get, list]
-  # Where the quorum is, which removes the records of guests that are gone.
+  # Quorum endpoint discovery, to delete the records of deleted VMs.
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list]
-  # The authority and what it issued.
+  # The CAs and issued certificates.
   - apiGroups: [""]
     resources: [secrets, configmaps]
     verbs: [get, list, watch, create, update, patch, delete]
-  # Leader election; a guest's record when the quorum's store is lease.
+  # Leader election, and quorum records with quorum.store=lease.
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
     verbs: [get, list, watch, create, update, patch, delete]
@@ -5915,7 +5915,7 @@ subjects:
   - { kind: ServiceAccount, name: twinrun-operator, namespace: "twinrun" }
 ---
 # Source: twinrun/templates/operator/streams.yaml
-# The screens and serial lines of guests, at every replica of the operator.
+# VNC and serial consoles, served by every operator pod.
 apiVersion: v1
 kind: Service
 metadata:
@@ -5951,7 +5951,7 @@ metadata:
     app.kubernetes.io/version: 0.2.0
     helm.sh/chart: twinrun-0.2.0
 spec:
-  # Agents read its EndpointSlices and ask replicas one by one.
+  # Agents read the EndpointSlices and contact the pods directly.
   clusterIP: None
   selector:
     app.kubernetes.io/name: twinrun
@@ -5974,7 +5974,7 @@ metadata:
     app.kubernetes.io/version: 0.2.0
     helm.sh/chart: twinrun-0.2.0
 spec:
-  # A member has to be found before it can become ready.
+  # A member must be reachable before it can become ready.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: twinrun
@@ -5999,7 +5999,7 @@ metadata:
     app.kubernetes.io/version: 0.2.0
     helm.sh/chart: twinrun-0.2.0
 spec:
-  # A member has to be found before it can become ready.
+  # A member must be reachable before it can become ready.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: twinrun
@@ -6024,7 +6024,7 @@ metadata:
     app.kubernetes.io/version: 0.2.0
     helm.sh/chart: twinrun-0.2.0
 spec:
-  # A member has to be found before it can become ready.
+  # A member must be reachable before it can become ready.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: twinrun
@@ -6053,9 +6053,9 @@ spec:
     matchLabels:
       app.kubernetes.io/name: twinrun
       app.kubernetes.io/component: agent
-  # The operator ends outdated agents: one node at a time, and only while every guest has both sides.
+  # The operator deletes outdated agents, one node at a time and only while all VMs are protected.
   updateStrategy:
-    # Each node gets its next agent at once. That is not ready until the one before it has ended, so Kubernetes leaves a ready one.
+    # All new agents start at once. Each is unready until its predecessor exits, so Kubernetes leaves the old one running.
     type: RollingUpdate
     rollingUpdate: { maxSurge: 100%, maxUnavailable: 0 }
   template:
@@ -6071,21 +6071,21 @@ spec:
     spec:
       serviceAccountName: twinrun-agent
       priorityClassName: "system-node-critical"
-      # Replication has its own links, and guests' QEMU are found among the processes of the node.
+      # The agent uses the node's replication links, and finds QEMU among the node's processes.
       hostNetwork: true
       hostPID: true
       dnsPolicy: ClusterFirstWithHostNet
       terminationGracePeriodSeconds: 40
       
       initContainers:
-        # Tries what works on this node. Doctor and placement read the result from its termination message.
+        # Probes the node's capabilities. Doctor and placement read the result from the termination message.
         - name: node-probe
           image: "docker.io/twinrun/twinrun:0.2.0"
           imagePullPolicy: IfNotPresent
           # The agent has to start even if the probe throws, or is missing from the image of an earlier release.
           args: [--eval, "import('./src/main/node-probe.ts').catch(console.error)"]
-          # The agent's ports are named here, where Prometheus finds them and the scheduler does not reserve them: a node would take
-          # no second pod that reserves the same ports.
+          # The agent's ports are declared here, where Prometheus discovers them but the scheduler does not reserve them. Reserved
+          # host ports would block a second agent pod during an upgrade.
           ports:
             - { name: heartbeat, containerPort: 7001 }
             - { name: metrics, containerPort: 9443 }
@@ -6125,14 +6125,14 @@ spec:
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
             - name: POD_NAMESPACE
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
-          # The pod is ready from here on. A successor may have to wait for its turn for days.
+          # The pod is ready once this passes. A successor may wait for days.
           startupProbe:
             exec: { command: [test, -e, /tmp/started] }
             periodSeconds: 2
             timeoutSeconds: 10
             failureThreshold: 100000000
-          # Only for a rollback to the first release, whose operator replaces an agent that is not ready. The limits are wide, because
-          # in an upgrade Kubernetes itself ends an outdated agent that is not ready.
+          # Only for a rollback to 0.1.0 (ffce80a), whose operator replaces unready agents. The thresholds are generous, because
+          # Kubernetes deletes an unready outdated agent during an upgrade.
           readinessProbe:
             exec: { command: [test, "!", -e, /tmp/unready] }
             periodSeconds: 10
@@ -6141,14 +6141,14 @@ spec:
           livenessProbe:
             tcpSocket: { port: 9443 }
             periodSeconds: 20
-            # Ending an agent costs its guests a copy.
+            # Restarting an agent forces its VMs to resync.
             failureThreshold: 9
           resources:
             limits: {}
             requests:
               cpu: 100m
               memory: 256Mi
-          # The memory of another user's QEMU, its sockets and its files: nothing less lets it in. The only such container.
+          # Required to access the memory, sockets and files of another user's QEMU. No other container is privileged.
           securityContext:
             privileged: true
             runAsUser: 0
@@ -6161,19 +6161,19 @@ spec:
             - { name: cgroups, mountPath: /host/cgroup }
             - { name: recovery, mountPath: /etc/twinrun/recovery, readOnly: true }
       volumes:
-        # What the next agent has to know of the guests that run on while this one is replaced. Gone when the node boots, like they.
+        # State of running VMs, for the next agent. Like the VMs, it does not survive a node reboot.
         - name: run
           hostPath: { path: "/run/twinrun", type: DirectoryOrCreate }
         - name: state
           hostPath: { path: "/var/lib/twinrun", type: DirectoryOrCreate }
-        # Not to read them: kubelet names each pod's directory after the pod, and so the agent tells whose a QEMU is.
+        # Only the directory names are read: they identify the pod that a QEMU belongs to.
         - name: pod-logs
           hostPath: { path: "/var/log/pods" }
-        # The limit on a guest's processors is in the control groups of its pod, which this container's own mount may not show.
-        # The guard of a live protection joins those groups, so that it outlives this container.
+        # A VM's CPU limit is in its pod's cgroups, which this container's own mount may hide. The live protection guard joins
+        # those cgroups in order to outlive this container.
         - name: cgroups
           hostPath: { path: /sys/fs/cgroup, type: Directory }
-        # Certificates for vaults of recovery points. The operator makes the Secret with the first DRPolicy, or for a vault.
+        # Client certificates for vaults. The operator creates this Secret for the first DRPolicy or vault.
         - name: recovery
           secret: { secretName: twinrun-recovery-credentials, optional: true, defaultMode: 256 }
         - name: tmp
@@ -6228,7 +6228,7 @@ spec:
           image: "docker.io/twinrun/twinrun:0.2.0"
           imagePullPolicy: IfNotPresent
           args:
-            # Of what an operator remembers little is young.
+            # The operator's heap is mostly long-lived, so a small young generation is enough.
             - --max-semi-space-size=4
             - src/main/operator.ts
             - --namespace=$(POD_NAMESPACE)
@@ -6276,7 +6276,7 @@ spec:
                   }
                 }
           ports:
-            # It says only whether it is well.
+            # Serves only health checks.
             - { name: health, containerPort: 8081 }
             - { name: metrics, containerPort: 9443 }
             - { name: streams, containerPort: 10250 }
@@ -6301,7 +6301,7 @@ spec:
           volumeMounts:
             - { name: tmp, mountPath: /tmp }
       volumes:
-        # Keys pass through it.
+        # Temporarily holds private keys.
         - name: tmp
           emptyDir: { medium: Memory, sizeLimit: 16Mi }
       affinity:
@@ -6348,7 +6348,7 @@ spec:
       app.kubernetes.io/component: quorum
   strategy:
     type: RollingUpdate
-    # A new replica finds no node of its own before an old one has gone.
+    # Anti-affinity can leave no node for a new pod until an old one is gone.
     rollingUpdate: { maxSurge: 0, maxUnavailable: 1 }
   template:
     metadata:
@@ -6415,7 +6415,7 @@ spec:
       volumes:
         - name: run
           emptyDir: { medium: Memory, sizeLimit: 1Mi }
-        # Written by the operator: a replica of a new installation starts when it is there.
+        # Created by the operator. On a new installation, the pod waits for it.
         - name: tls
           secret: { secretName: twinrun-quorum-tls, defaultMode: 0440 }
         - name: etcd-tls
@@ -6458,7 +6458,7 @@ metadata:
 spec:
   replicas: 1
   serviceName: twinrun-etcd-0
-  # Kubernetes would replace all three at once, for it does not know that they are one: the operator evicts one after the other.
+  # Kubernetes would update all three StatefulSets at once, so the operator evicts the members one at a time.
   updateStrategy: { type: OnDelete }
   selector:
     matchLabels:
@@ -6511,14 +6511,14 @@ spec:
             - --peer-client-cert-auth
             - --heartbeat-interval=50
             - --election-timeout=250
-            # A member that comes back does not make the others choose again.
+            # A rejoining member does not trigger an election.
             - --pre-vote=true
-            # Records are small and few; what they were before is nobody's question.
+            # Records are small and few, and their history is not needed.
             - --auto-compaction-mode=revision
             - --auto-compaction-retention=1000
             - --quota-backend-bytes=268435456
           env:
-            # A member calls from the address of its pod, which no certificate can know. The second is the name up to 3.5.
+            # Members connect from pod IPs, which the certificate cannot list. The second name is for etcd 3.5 and older.
             - { name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
             - { name: ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
           ports:
@@ -6593,7 +6593,7 @@ metadata:
 spec:
   replicas: 1
   serviceName: twinrun-etcd-1
-  # Kubernetes would replace all three at once, for it does not know that they are one: the operator evicts one after the other.
+  # Kubernetes would update all three StatefulSets at once, so the operator evicts the members one at a time.
   updateStrategy: { type: OnDelete }
   selector:
     matchLabels:
@@ -6646,14 +6646,14 @@ spec:
             - --peer-client-cert-auth
             - --heartbeat-interval=50
             - --election-timeout=250
-            # A member that comes back does not make the others choose again.
+            # A rejoining member does not trigger an election.
             - --pre-vote=true
-            # Records are small and few; what they were before is nobody's question.
+            # Records are small and few, and their history is not needed.
             - --auto-compaction-mode=revision
             - --auto-compaction-retention=1000
             - --quota-backend-bytes=268435456
           env:
-            # A member calls from the address of its pod, which no certificate can know. The second is the name up to 3.5.
+            # Members connect from pod IPs, which the certificate cannot list. The second name is for etcd 3.5 and older.
             - { name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
             - { name: ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
           ports:
@@ -6728,7 +6728,7 @@ metadata:
 spec:
   replicas: 1
   serviceName: twinrun-etcd-2
-  # Kubernetes would replace all three at once, for it does not know that they are one: the operator evicts one after the other.
+  # Kubernetes would update all three StatefulSets at once, so the operator evicts the members one at a time.
   updateStrategy: { type: OnDelete }
   selector:
     matchLabels:
@@ -6781,14 +6781,14 @@ spec:
             - --peer-client-cert-auth
             - --heartbeat-interval=50
             - --election-timeout=250
-            # A member that comes back does not make the others choose again.
+            # A rejoining member does not trigger an election.
             - --pre-vote=true
-            # Records are small and few; what they were before is nobody's question.
+            # Records are small and few, and their history is not needed.
             - --auto-compaction-mode=revision
             - --auto-compaction-retention=1000
             - --quota-backend-bytes=268435456
           env:
-            # A member calls from the address of its pod, which no certificate can know. The second is the name up to 3.5.
+            # Members connect from pod IPs, which the certificate cannot list. The second name is for etcd 3.5 and older.
             - { name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
             - { name: ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true" }
           ports:
@@ -6867,11 +6867,11 @@ spec:
   versionPriority: 15
 ---
 # Source: twinrun/templates/aggregated-roles.yaml
-# What the roles that Kubernetes gives people mean for ProtectedVMs. GuestPairs are nobody's but Twinrun's.
+# Extends the built-in view, edit and admin roles. GuestPairs are internal, and are not included.
 ---
 # Source: twinrun/templates/policies/agent-reports.yaml
-# An agent reports for its own node only. The token of a pod names its node (Kubernetes 1.32 and newer), so a token taken from one
-# node is good for that node's reports alone.
+# Restricts each agent to its own node's reports, which limits the use of a stolen token. Pod tokens include the node name since
+# Kubernetes 1.32.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -6913,13 +6913,12 @@ spec:
       reason: Forbidden
     - expression: >-
         variables.after.all(side, side.node != variables.node) || object.spec.sides.exists(side, side.node == variables.node)
-      messageExpression: "'node ' + variables.node + ' is no side of this guest'"
+      messageExpression: "'node ' + variables.node + ' has no replica of this VM'"
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/crd-deletion.yaml
-# With a CustomResourceDefinition all its objects go, and the operator would take every pair apart; with the namespaces of Twinrun
-# its processes and all second sides. Asked for each GuestPair there is; failurePolicy is Ignore because once one of the two
-# definitions has gone nobody can ask any more.
+# Blocks deletion of Twinrun's CRDs and namespaces while a VM is protected, because that would tear down its replicas. Evaluated
+# for each GuestPair. failurePolicy is Ignore, because the lookup fails once the CRD is gone.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -6945,7 +6944,7 @@ spec:
         resources: [namespaces]
         operations: [DELETE]
   matchConditions:
-    # The name of the request itself is empty where many are deleted at once.
+    # request.name is empty for a collection delete.
     - name: of-twinrun
       expression: >-
         oldObject != null && oldObject.metadata.name in
@@ -6953,14 +6952,13 @@ spec:
   validations:
     - expression: "false"
       messageExpression: >-
-        'guest ' + params.spec.guest + ' is protected: delete every ProtectedVM first (kubectl get protectedvms --all-namespaces)'
+        'VM ' + params.spec.guest + ' is protected: delete every ProtectedVM first (kubectl get protectedvms --all-namespaces)'
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/guest-devices.yaml
-# What is plugged into one side of a guest the other side's QEMU does not have, and a takeover would lose it: the guest would find
-# itself without a disk or a card; and both sides have to have the same processors and memory. KubeVirt plugs by changing the
-# instance's spec, whoever asked for it and however; and it does so when a VirtualMachine that runs is changed, which is refused
-# where a person sees it. What KubeVirt's controller writes into a VirtualMachine it does not act upon there.
+# Denies device, CPU and memory changes to a protected VM: they would reach only one replica, and be lost in a failover. Every
+# hotplug changes the VMI's spec. Edits to a running VirtualMachine are denied too, so that the user sees the error. Writes to a
+# VirtualMachine by KubeVirt's controller do not themselves trigger a hotplug.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -6981,7 +6979,7 @@ spec:
         resources: [virtualmachineinstances, virtualmachines]
         operations: [UPDATE]
   matchConditions:
-    # A VirtualMachine whose guest migrates has no marks in its template yet. One with held-at does not run, and may be changed.
+    # During live protection, the template is not yet annotated. A VirtualMachine with held-at is stopped and may be changed.
     - name: is-of-a-guest
       expression: >-
         request.resource.resource == 'virtualmachineinstances' ?
@@ -7027,27 +7025,25 @@ spec:
   validations:
     - expression: variables.volumesAfter == variables.volumesBefore
       message: >-
-        no volume can be plugged into a guest, or out of it, or be moved to another claim, while Twinrun protects it, for its other
-        side would not have it:
+        volumes cannot be added, removed or moved to another claim while Twinrun protects the VM, because both replicas must match:
         end the protection (kubectl twinrun unprotect), change the VirtualMachine, restart it, protect it again
       reason: Forbidden
     - expression: variables.cardsAfter == variables.cardsBefore
       message: >-
-        no network card can be plugged into a guest or out of it while Twinrun protects it, for its other side would not have it:
+        network interfaces cannot be added or removed while Twinrun protects the VM, because both replicas must match:
         end the protection (kubectl twinrun unprotect), change the VirtualMachine, restart it, protect it again
       reason: Forbidden
     - expression: variables.sizeAfter == variables.sizeBefore
       message: >-
-        processors and memory of a guest cannot be changed while Twinrun protects it, for both its sides have to have the same:
+        CPUs and memory cannot be changed while Twinrun protects the VM, because both replicas must match:
         end the protection (kubectl twinrun unprotect), change the VirtualMachine, restart it, protect it again
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/guest-marks.yaml
-# The label and annotations by which hook, agent and operator know a guest are Twinrun's to write: with them anybody who may make
-# a VirtualMachineInstance could pass it off as a side of another's guest. KubeVirt copies them from a VirtualMachine's template
-# into the instance, and may do no more: what it makes for others (clones, restored snapshots, pools, replica sets) has to be
-# without them, and so have the templates it makes that from. What undoes an adoption is written back by the operator with its own
-# rights, so nobody else may say what that is.
+# Reserves the labels and annotations that identify a replica. Otherwise, anyone who can create a VMI could impersonate a replica
+# of another VM. KubeVirt may only copy them from a VirtualMachine's template to its VMI; clones, restored snapshots, pools and
+# replica sets must not have them. The saved original spec is reserved too, because the operator applies it with its own
+# permissions.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -7074,14 +7070,14 @@ spec:
       expression: >-
         !((request.userInfo.username == 'system:serviceaccount:kubevirt:kubevirt-controller' || (request.userInfo.username.matches('^system:serviceaccount:[^:]+:kubevirt-controller$') && authorizer.group('').resource('pods').check('create').allowed())) && request.operation == 'CREATE'
         && request.resource.resource == 'virtualmachineinstances')
-    # A backup has an adopted VirtualMachine with its marks. Whoever may restore GuestPairs may restore that too.
+    # Backups contain these labels and annotations. Users who may restore GuestPairs may restore them too.
     - name: not-a-restore
       expression: >-
         !(request.operation == 'CREATE' && request.resource.resource == 'virtualmachines'
         && ['velero.io/restore-name', 'twinrun.dev/restored'].exists(key, object.metadata.?labels[?key].hasValue())
         && authorizer.group('twinrun.dev').resource('guestpairs').namespace('twinrun').check('create').allowed())
   variables:
-    # Of the VirtualMachineInstance, or of the one that is made from the template.
+    # The metadata of the VMI, or of the VMI template.
     - name: after
       expression: >-
         request.resource.resource == 'virtualmachineinstances' ? object.metadata : object.?spec.?template.?metadata.orValue({})
@@ -7098,36 +7094,36 @@ spec:
         variables.annotations.all(key,
         variables.after.?annotations[?key].orValue('') == variables.before.?annotations[?key].orValue(''))
       message: >-
-        annotations twinrun.dev/guest, twinrun.dev/started-as and twinrun.dev/protected-vm are Twinrun's to write:
-        make a ProtectedVM instead; clone a protected VirtualMachine without them (spec.template.annotationFilters and labelFilters
+        annotations twinrun.dev/guest, twinrun.dev/started-as and twinrun.dev/protected-vm are reserved for Twinrun:
+        create a ProtectedVM instead; clone a protected VirtualMachine without them (spec.template.annotationFilters and labelFilters
         of the VirtualMachineClone: '*', '!twinrun.dev/*')
       reason: Forbidden
     - expression: >-
         variables.after.?labels[?'twinrun.dev/guest'].orValue('') == variables.before.?labels[?'twinrun.dev/guest'].orValue('')
-      message: "label twinrun.dev/guest is Twinrun's to write: make a ProtectedVM instead"
+      message: "label twinrun.dev/guest is reserved for Twinrun: create a ProtectedVM instead"
       reason: Forbidden
     - expression: >-
         variables.after.?labels[?'twinrun.dev/hook'].orValue('') == variables.before.?labels[?'twinrun.dev/hook'].orValue('')
         && variables.after.?annotations[?'twinrun.dev/running-machine'].orValue('')
         == variables.before.?annotations[?'twinrun.dev/running-machine'].orValue('')
-      message: "label twinrun.dev/hook and annotation twinrun.dev/running-machine are Twinrun's to write: make a ProtectedVM instead"
+      message: "label twinrun.dev/hook and annotation twinrun.dev/running-machine are reserved for Twinrun: create a ProtectedVM instead"
       reason: Forbidden
     - expression: >-
         variables.after.?annotations[?'twinrun.dev/tsc-frequency'].orValue('')
         == variables.before.?annotations[?'twinrun.dev/tsc-frequency'].orValue('')
-      message: "annotation twinrun.dev/tsc-frequency is Twinrun's to write: set minimumClusterTSCFrequency in KubeVirt instead"
+      message: "annotation twinrun.dev/tsc-frequency is reserved for Twinrun: set minimumClusterTSCFrequency in KubeVirt instead"
       reason: Forbidden
     - expression: >-
         object.metadata.?annotations[?variables.original].orValue('')
         == (oldObject == null ? '' : oldObject.metadata.?annotations[?variables.original].orValue(''))
       message: >-
-        annotation twinrun.dev/original is Twinrun's to write: it is what the VirtualMachine was before it was protected; clone one
+        annotation twinrun.dev/original is reserved for Twinrun: it stores the spec from before protection; clone the VirtualMachine
         without it (spec.annotationFilters of the VirtualMachineClone: '*', '!twinrun.dev/*')
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/guest-migrations.yaml
-# A live migration takes a guest's QEMU to where no agent expects it, while its standby takes over: two of one guest. Asked for
-# each GuestPair there is.
+# Denies live migration, which would cause split brain: QEMU would move to another node while the standby takes over. Evaluated
+# for each GuestPair.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -7153,14 +7149,13 @@ spec:
         !params.spec.sides.exists(side, side.vmi.namespace == request.namespace && side.vmi.name == object.spec.?vmiName.orValue(''))
       messageExpression: >-
         'VirtualMachineInstance ' + object.spec.?vmiName.orValue('') + ' is protected by Twinrun and cannot be live-migrated: '
-        + 'annotate its ProtectedVM with twinrun.dev/switchover-to=NODE to move the guest to its other node'
+        + 'annotate its ProtectedVM with twinrun.dev/switchover-to=NODE to move the VM to its other node'
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/guest-snapshots.yaml
-# KubeVirt takes snapshots, backups and clones of a VirtualMachine that runs from the volumes of its own instance, and freezes and
-# thaws the guest's file systems there. That is one side of the guest, which may be the one that waits: its disk may be half
-# copied, and a guest that is taken over while it is frozen would be thawed by nobody. A restore puts other volumes under one side.
-# Asked for each ProtectedVM there is in the namespace.
+# Denies KubeVirt snapshots, backups, clones and restores, which act on only one replica. That may be a partially synced standby,
+# and a failover during a file system freeze would leave the guest OS frozen. A restore would replace one replica's volumes.
+# Evaluated for each ProtectedVM in the namespace.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -7190,14 +7185,14 @@ spec:
         resources: [virtualmachineclones]
         operations: [CREATE]
   variables:
-    # Of all these kinds only a restore has a target that is there already.
+    # Only a restore has an existing VM as its target.
     - name: subject
       expression: >-
         request.resource.resource == 'virtualmachinerestores' ? dyn(object.spec).?target.orValue({})
         : dyn(object.spec).?source.orValue({})
     - name: machine
       expression: "variables.subject.?kind.orValue('') == 'VirtualMachine' ? variables.subject.?name.orValue('') : ''"
-    # One that was recovered has the name of its ProtectedVM.
+    # A recovered VirtualMachine has the name of its ProtectedVM.
     - name: protected
       expression: >-
         params.spec.?recoverFrom.?use.orValue('') == 'Takeover' ? params.metadata.name
@@ -7206,13 +7201,13 @@ spec:
     - expression: variables.machine == '' || variables.protected != variables.machine
       messageExpression: >-
         'VirtualMachine ' + variables.machine + ' is protected by Twinrun (ProtectedVM ' + params.metadata.name
-        + '), and this would see one of its two sides only: copy its disks with kubectl twinrun export ' + params.metadata.name
+        + '), and this operation would cover only one replica: copy its disks with kubectl twinrun export ' + params.metadata.name
         + ' --live, or end the protection first (kubectl twinrun unprotect)'
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/guest-starts.yaml
-# When a guest has migrated, the disks of its VirtualMachine are old, and only the operator changes the template. An instance that is
-# made from the template before that would be a second guest. Asked for each GuestPair there is.
+# After the live protection switch, the VirtualMachine's own disks are stale. A VMI created before the operator updates the
+# template would run a second copy of the VM. Evaluated for each GuestPair.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -7243,20 +7238,19 @@ spec:
         && params.spec.sides.exists(side, side.vmi.namespace == request.namespace
         && side.vmi.name == object.metadata.?name.orValue(''))
   validations:
-    # A guest that has stayed in this attempt has its newest disks where they were, however long its pair takes to go.
+    # If the VM stayed on the source in this attempt, its disks are current, even while the GuestPair still exists.
     - expression: >-
         params.?status.?sides.orValue([]).exists(side, side.node == params.spec.liveProtection.sourceNode
         && has(side.liveProtection) && side.liveProtection.attempt == params.spec.liveProtection.attempt
         && side.liveProtection.phase == 'Stayed' && side.liveProtection.?reason.orValue('') != 'OwnedElsewhere')
       messageExpression: >-
-        'VirtualMachineInstance ' + object.metadata.name + ' cannot be started while Twinrun migrates its guest, which may run on '
+        'VirtualMachineInstance ' + object.metadata.name + ' cannot be started while Twinrun migrates the VM, which may run on '
         + 'its other node by now: see status.liveProtection of its ProtectedVM'
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/guest-template.yaml
-# Both sides of a guest were made from its ProtectedVM's template, and are the same machine. One that is changed while the guest runs
-# would reach the side that is made next, and no other. A guest that was shut down starts on both sides as its template is by then;
-# but its volumes have their names from there, and under others it would find empty ones.
+# Keeps both replicas identical: a template change under a running VM would reach only the next replica created. A stopped VM's
+# template may change, except for its volumes, because renamed volumes would be recreated empty.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -7277,7 +7271,7 @@ spec:
         resources: [protectedvms]
         operations: [UPDATE]
   matchConditions:
-    # The quorum has a record of a guest before there is one: what never started may be corrected.
+    # The quorum record exists before the first boot. A VM that never started may still be corrected.
     - name: has-run
       expression: >-
         has(oldObject.spec.virtualMachineTemplate) && oldObject.?status.?term.hasValue()
@@ -7305,19 +7299,19 @@ spec:
         variables.volumesAfter == variables.volumesBefore
         && variables.after.?dataVolumeTemplates.orValue([]) == variables.before.?dataVolumeTemplates.orValue([])
       message: >-
-        spec.virtualMachineTemplate: a guest that has run keeps its volumes, each under its name, for both its sides have their own:
-        copy what is in them (kubectl twinrun export), delete the ProtectedVM, which deletes the volumes that were made for it, and
-        apply it again as it is to be
+        spec.virtualMachineTemplate: volumes cannot change after the first start, because each replica has its own:
+        export them (kubectl twinrun export), delete the ProtectedVM, which deletes the volumes created for it, and
+        apply the new manifest
       reason: Forbidden
     - expression: variables.isDown || variables.after == variables.before
       message: >-
-        spec.virtualMachineTemplate: cannot change while the guest runs, for both its sides have to be the same machine: shut it
+        spec.virtualMachineTemplate: cannot change while the VM is running, because both replicas must match: shut it
         down from inside, change the template, then start it again (kubectl annotate pvm NAME twinrun.dev/start=true)
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/machine-deletion.yaml
-# Deleting a protected VirtualMachine deletes one replica, and the other one runs on. This only warns, because a refusal would block
-# the deletion of namespaces and of GitOps applications. The operator guards the last copy.
+# Deleting a protected VirtualMachine removes only one replica. This policy only warns, because a denial would block the deletion
+# of namespaces and GitOps applications. The operator guards the last copy.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -7340,12 +7334,12 @@ spec:
   validations:
     - expression: oldObject == null || !oldObject.metadata.?annotations[?'twinrun.dev/original'].hasValue()
       message: >-
-        this VirtualMachine is protected, and the VM may run on from its second replica: to delete that too, annotate its
+        this VirtualMachine is protected, and the VM may continue on its second replica: to delete that too, annotate its
         ProtectedVM with twinrun.dev/discard-disks=true and delete it
 ---
 # Source: twinrun/templates/policies/one-protection.yaml
-# A VirtualMachine has one ProtectedVM. Asked for each ProtectedVM there is in the namespace; of two that are made in the same
-# moment the later one says so in its condition Stalled.
+# Allows one ProtectedVM per VirtualMachine. Evaluated for each ProtectedVM in the namespace. If two are created concurrently, the
+# later one becomes Stalled.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -7377,13 +7371,12 @@ spec:
         : params.spec.?virtualMachineRef.?name.orValue('')) != object.spec.virtualMachineRef.name
       messageExpression: >-
         'spec.virtualMachineRef.name: VirtualMachine ' + object.spec.virtualMachineRef.name + ' is protected by ProtectedVM '
-        + params.metadata.name + ' already: change that one, or delete it first'
+        + params.metadata.name + ' already: edit that ProtectedVM, or delete it first'
       reason: Invalid
 ---
 # Source: twinrun/templates/policies/owner-overrides.yaml
-# An override of the quorum can make two guests visible, so its record has to be true: whoever asks for one does so in his own name,
-# and what was carried out is the operator's to say. Its text begins with the name; the operator takes no text that names another one
-# further on.
+# A quorum override can cause split brain, so its audit record must be accurate. The request must start with the requester's user
+# name, and only the operator records the result. The operator rejects a request that contains a second name.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -7415,7 +7408,7 @@ spec:
       expression: variables.before[?'twinrun.dev/last-override'].orValue('')
     - name: asked
       expression: variables.after[?'twinrun.dev/force-owner'].orValue('')
-    # As JSON has it.
+    # JSON-escaped.
     - name: name
       expression: request.userInfo.username.replace('\\', '\\\\').replace('"', '\\"')
   validations:
@@ -7423,19 +7416,18 @@ spec:
         variables.asked in ['', variables.before[?'twinrun.dev/force-owner'].orValue('')]
         || variables.asked.startsWith('{"who":"' + variables.name + '",')
       messageExpression: >-
-        'annotation twinrun.dev/force-owner must begin with the name of whoever writes it, {"who":"' + variables.name
+        'annotation twinrun.dev/force-owner must begin with your user name, {"who":"' + variables.name
         + '",: use kubectl twinrun failover --force-owner'
       reason: Forbidden
-    # One that is made anew, from a backup, brings its own along; and whoever writes the whole object anew leaves it out. The event
-    # and the quorum's record stay.
+    # A restore from backup may include the annotation, and a full replace may drop it. The event and quorum record remain.
     - expression: >-
         oldObject == null || variables.after[?'twinrun.dev/last-override'].orValue('') in ['', variables.last]
-      message: "annotation twinrun.dev/last-override is Twinrun's to write: leave it as it is"
+      message: "annotation twinrun.dev/last-override is reserved for Twinrun: do not change it"
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/prober-pods.yaml
-# RBAC cannot say which pods somebody may make. Outside its own namespace the operator makes and deletes only probers: without a
-# token, without anything of the node, and with nothing to run but the prober (src/monitoring/core/probing/prober-pod.ts).
+# RBAC cannot restrict a pod's content. Outside its own namespace, the operator may create and delete only prober pods, with no
+# token, no host access and no other command (src/monitoring/core/probing/prober-pod.ts).
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -7469,12 +7461,12 @@ spec:
     - expression: >-
         variables.pod.metadata.?name.orValue('').startsWith('twinrun-prober-')
         && variables.pod.metadata.?labels[?'app.kubernetes.io/component'].orValue('') == 'prober'
-      message: Twinrun's operator may make and delete only the pods of probers
+      message: Twinrun's operator may create and delete only prober pods
       reason: Forbidden
     - expression: variables.isDeleted || variables.container.image == 'docker.io/twinrun/twinrun:0.2.0'
       message: >-
-        a prober has to run the image docker.io/twinrun/twinrun:0.2.0;
-        if a webhook rewrites images, put what it makes into the chart's value image
+        a prober must run the image docker.io/twinrun/twinrun:0.2.0;
+        if a webhook rewrites images, set the chart value image to the rewritten name
       reason: Forbidden
     - expression: >-
         variables.isDeleted || (variables.pod.spec.containers.size() == 1 && !has(variables.pod.spec.initContainers)
@@ -7485,14 +7477,14 @@ spec:
         && variables.container.?env.orValue([]).all(each, !each.name.matches('^(NODE_OPTIONS|NODE_PATH|PATH|LD_.*|OPENSSL_.*)$'))
         && variables.container.?volumeMounts.orValue([]).all(each,
         each.mountPath in ['/etc/twinrun/tls', '/etc/twinrun/credentials']))
-      message: a prober runs nothing but the prober; keep webhooks from adding to pods with app.kubernetes.io/component=prober
+      message: a prober pod may run only the prober; disable webhook injection for pods with app.kubernetes.io/component=prober
       reason: Forbidden
     - expression: >-
         variables.isDeleted || (!variables.pod.spec.?automountServiceAccountToken.orValue(true)
         && variables.pod.spec.?volumes.orValue([]).all(each,
         each.?secret.?secretName.orValue('') == 'twinrun-prober-tls'
         || (has(each.projected) && each.projected.?sources.orValue([]).all(source, has(source.secret)))))
-      message: a prober has no token, and no volumes but its certificate and credentials
+      message: a prober must have no token, and no volumes except its certificate and credentials
       reason: Forbidden
     - expression: >-
         variables.isDeleted || (!variables.pod.spec.?hostNetwork.orValue(false) && !variables.pod.spec.?hostPID.orValue(false)
@@ -7502,7 +7494,7 @@ spec:
         && !variables.container.?securityContext.?privileged.orValue(false)
         && !variables.container.?securityContext.?allowPrivilegeEscalation.orValue(true)
         && variables.container.?securityContext.?capabilities.?add.orValue([]).size() == 0)
-      message: a prober has no privileges, and nothing of its node
+      message: a prober must have no privileges and no host access
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/prober-pods.yaml
@@ -7532,7 +7524,7 @@ spec:
       expression: request.userInfo.username == 'system:serviceaccount:twinrun:twinrun-operator'
   validations:
     - expression: object.?type.orValue('') == 'kubernetes.io/tls'
-      message: Secret twinrun-prober-tls holds a certificate and nothing else
+      message: Secret twinrun-prober-tls may contain only a certificate
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/recovery-consent.yaml
@@ -7567,7 +7559,7 @@ spec:
       reason: Forbidden
 ---
 # Source: twinrun/templates/policies/recovery-starts.yaml
-# The vault keeps for years who started a guest at another site, so the name has to be true.
+# The vault records for years who started a site failover, so the name must be authentic.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -7811,7 +7803,7 @@ metadata:
     helm.sh/chart: twinrun-0.2.0
 spec:
   policyName: twinrun-guest-snapshots
-  # In the namespace of what is made.
+  # Looked up in the request's namespace.
   paramRef:
     selector: {}
     parameterNotFoundAction: Allow
@@ -7883,7 +7875,7 @@ metadata:
     helm.sh/chart: twinrun-0.2.0
 spec:
   policyName: twinrun-one-protection
-  # In the namespace of the one that is made.
+  # Looked up in the request's namespace.
   paramRef:
     selector: {}
     parameterNotFoundAction: Allow
