@@ -82,7 +82,7 @@ shards: ## Print the names of the shards as JSON, for a job matrix
 
 lint: modules ## Check types, lint rules, imports, formatting and shell scripts (3 min)
 	@failed=; \
-	$(NODEJS) node_modules/eslint/bin/eslint.js -c config/tools/eslint.mjs src test config/release & rules=$$!; \
+	$(NODEJS) node_modules/eslint/bin/eslint.js -c config/tools/eslint.mjs src test config/release config/reference & rules=$$!; \
 	$(NODEJS) node_modules/typescript/bin/tsc -p . || failed=yes; \
 	$(NODEJS) node_modules/typescript/bin/tsc -p src/ui/web || failed=yes; \
 	$(DEPCRUISE) src test || failed=yes; \
@@ -98,11 +98,12 @@ lint: modules ## Check types, lint rules, imports, formatting and shell scripts 
 format: modules ## Format all files
 	@$(PRETTIER) --write .
 
-generate: modules ## Write crds/, config/kustomize and the copies of the version; a test says when they are out of date
+generate: modules ## Write the CRDs, Kustomize base, reference pages and version copies; tests fail when they are out of date
 	@$(NODEJS) config/release/version.ts
 	@$(NODEJS) src/main/generate.ts
 	@$(NODEJS) test/chart/generated-values.ts
 	@$(NODEJS) test/chart/kustomize.ts
+	@$(NODEJS) config/reference/main.ts
 
 golden: for-system for-s3 for-prometheus for-api console ## Rewrite snapshots and golden files; TEST=PATH for a part
 	@UPDATE=1 $(JEST) --updateSnapshot $(or $(TEST),$$(grep -rlE --include='*.test.ts' \

@@ -133,12 +133,14 @@ spec:
                               type: object
                               properties:
                                 labels:
+                                  description: The labels of the VMI.
                                   type: object
                                   additionalProperties:
                                     type: string
                                     maxLength: 63
                                   maxProperties: 64
                                 annotations:
+                                  description: The annotations of the VMI.
                                   type: object
                                   additionalProperties:
                                     type: string
@@ -152,9 +154,11 @@ spec:
                                   type: object
                                   properties:
                                     devices:
+                                      description: The VM's devices, as in KubeVirt.
                                       type: object
                                       properties:
                                         filesystems:
+                                          description: Not supported; must be empty.
                                           maxItems: 64
                                           type: array
                                           items:
@@ -162,6 +166,7 @@ spec:
                                             x-kubernetes-preserve-unknown-fields: true
                                           x-kubernetes-list-type: atomic
                                         gpus:
+                                          description: Not supported; must be empty.
                                           maxItems: 64
                                           type: array
                                           items:
@@ -169,6 +174,7 @@ spec:
                                             x-kubernetes-preserve-unknown-fields: true
                                           x-kubernetes-list-type: atomic
                                         hostDevices:
+                                          description: Not supported; must be empty.
                                           maxItems: 64
                                           type: array
                                           items:
@@ -189,6 +195,7 @@ spec:
                                   x-kubernetes-preserve-unknown-fields: true
                                   description: Processors, memory and devices.
                                 livenessProbe:
+                                  description: Not supported; must be omitted.
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                               required:
@@ -932,10 +939,12 @@ spec:
                             type: string
                             minLength: 1
                             maxLength: 253
+                            description: The host name or IP address.
                           port:
                             type: integer
                             minimum: 1
                             maximum: 65535
+                            description: The TCP port.
                         required:
                           - host
                           - port
@@ -952,10 +961,12 @@ spec:
                             type: string
                             minLength: 1
                             maxLength: 253
+                            description: The host name or IP address.
                           port:
                             type: integer
                             minimum: 1
                             maximum: 65535
+                            description: The TCP port.
                         required:
                           - host
                           - port
@@ -988,11 +999,13 @@ spec:
                           minLength: 1
                           maxLength: 253
                           pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          description: The namespace of the VMI.
                         name:
                           type: string
                           minLength: 1
                           maxLength: 253
                           pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          description: The name of the VMI.
                       required:
                         - namespace
                         - name
@@ -1025,11 +1038,13 @@ spec:
                           minLength: 1
                           maxLength: 253
                           pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          description: The namespace of the VMI.
                         name:
                           type: string
                           minLength: 1
                           maxLength: 253
                           pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          description: The name of the VMI.
                       required:
                         - namespace
                         - name
@@ -1226,6 +1241,7 @@ spec:
                         at:
                           type: string
                           format: date-time
+                          description: When the comparison was refused or aborted.
                         message:
                           type: string
                           minLength: 1
@@ -1610,10 +1626,12 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 253
+                              description: The host name or IP address.
                             port:
                               type: integer
                               minimum: 1
                               maximum: 65535
+                              description: The TCP port.
                           required:
                             - host
                             - port
@@ -1848,11 +1866,14 @@ spec:
                         at:
                           type: string
                           format: date-time
+                          description: The time of the test.
                         passed:
                           type: boolean
+                          description: Whether the test passed.
                         message:
                           type: string
                           maxLength: 1024
+                          description: Details of the result.
                       required:
                         - at
                         - passed
@@ -1910,11 +1931,14 @@ spec:
                               at:
                                 type: string
                                 format: date-time
+                                description: The time of the test.
                               passed:
                                 type: boolean
+                                description: Whether the test passed.
                               message:
                                 type: string
                                 maxLength: 1024
+                                description: Details of the result.
                             required:
                               - at
                               - passed

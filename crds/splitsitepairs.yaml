@@ -225,6 +225,7 @@ spec:
                               enum:
                                 - preferred
                                 - alternate
+                              description: The role of the quorum server.
                             reachable:
                               type: boolean
                               description: Whether all guests with a side in this site reach the quorum.
@@ -286,9 +287,11 @@ spec:
                           p50Ms:
                             type: number
                             minimum: 0
+                            description: The median.
                           p99Ms:
                             type: number
                             minimum: 0
+                            description: The 99th percentile.
                         required:
                           - p50Ms
                           - p99Ms

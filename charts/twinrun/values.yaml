@@ -53,7 +53,7 @@ hook:
   # feature gate. NetworkBinding uses a network binding plugin named twinrun and needs an entry in the KubeVirt object, which Helm
   # prints. Plugin needs KubeVirt 1.9 or later, its Plugins feature gate, and MutatingAdmissionPolicies.
   mode: Sidecar
-  # Tenant hook sidecar images that may run in guests.namespace, spelled exactly as in the VM. "*" allows all. Replicas in the
+  # Tenant hook sidecar images that may run in `guests.namespace`, spelled exactly as in the VM. "*" allows all. Replicas in the
   # VM's own namespace need no entry.
   allowedSidecarImages: []
   # The hook image.
@@ -131,7 +131,7 @@ operator:
 
 # VNC and serial consoles that follow a VM across failovers. See docs/guides/vm-consoles.md.
 screens:
-  # Serve the consoles as ProtectedVM subresources. Required by `kubectl twinrun vnc` and `kubectl twinrun serial`.
+  # Serve the consoles as ProtectedVM subresources. Required by the `vnc` and `serial` commands.
   enabled: true
   # Operator port that API servers connect to. Some managed control planes can reach only 443 and 10250.
   port: 10250
@@ -215,8 +215,8 @@ quorum:
   # Storage for quorum records. etcd needs three nodes, and failover works without the API server. lease uses Lease objects, and
   # failover is blocked while the API server is down.
   store: etcd
-  # Number of quorum pods, each on a different node. Defaults to 3 with etcd, so that a pod survives the loss of any two nodes, and
-  # to 2 with lease, for two-node clusters.
+  # Number of quorum pods, each on a different node. Three survive the loss of any two nodes; two suit a two-node cluster.
+  # Defaults to 3 with etcd, 2 with lease.
   # replicas: 3
 
   # Log level: debug, info, warn, error or silent.
@@ -310,7 +310,7 @@ vault:
   # Secret with the operator's client certificate for an external vault (ca.crt, tls.crt, tls.key). Failback also needs the Secret
   # twinrun-return-tls.
   tlsSecret: ""
-  # Require the Namespace annotation twinrun.dev/may-recover for any recovery, and the ClusterRole twinrun-takeover for a site
+  # Require the Namespace annotation twinrun.dev/may-recover for any recovery, and the ClusterRole `twinrun-takeover` for a site
   # failover. If false, anyone who can edit a namespace can read and stop the VMs in the namespace of that name at every site.
   requireConsent: true
   # Sites that may send recovery points, by the name in their credentials, such as { hamburg: { guestsMax: 100, gibMax: 2000 } }.

@@ -59,7 +59,7 @@ const intent = oneOf(["Protect", "Release"])
       "guest leave at once, and the engines end; the QEMU of the owner is not touched.",
   );
 
-const address = struct({ host, port });
+const address = struct({ host: host.describe("The host name or IP address."), port: port.describe("The TCP port.") });
 
 export const ownQuorum = struct({
   preferred: sequence(address, { min: 1, max: 4 }).describe("Replicas of the quorum that the guest began with."),
@@ -81,7 +81,10 @@ const quorum = withTransitionRule(ownQuorum, {
 
 const specSide = struct({
   node: shortName().describe("The node of this side, as the certificate of its agent names it."),
-  vmi: struct({ namespace: objectName(), name: objectName() }).describe("The VirtualMachineInstance of this side."),
+  vmi: struct({
+    namespace: objectName().describe("The namespace of the VMI."),
+    name: objectName().describe("The name of the VMI."),
+  }).describe("The VirtualMachineInstance of this side."),
   links: sequence(
     struct({
       name: shortName().describe("The link's name, the same on both sides."),
@@ -190,7 +193,11 @@ export const guestState = oneOf(["Paused", "Asleep"]).describe(
     "works.",
 );
 
-const quantiles = struct({ p50Ms: measure(), p99Ms: measure(), maxMs: measure() });
+const quantiles = struct({
+  p50Ms: measure().describe("The median."),
+  p99Ms: measure().describe("The 99th percentile."),
+  maxMs: measure().describe("The maximum."),
+});
 
 const takeover = struct({
   cause: text(1_024).describe("What had failed, as seen by this side."),
@@ -256,15 +263,23 @@ const statusSide = struct({
   })
     .optional()
     .describe("How the engine finds dirty pages; absent while no engine reports."),
-  disks: listByKey(struct({ id: text(253), syncPercent: measure().max(100), dirtyBytes: counter() }), "id", {
-    max: 64,
-  }).describe("The progress of each disk's copy."),
+  disks: listByKey(
+    struct({
+      id: text(253).describe("The ID of the disk."),
+      syncPercent: measure().max(100).describe("The share of the disk that is in sync."),
+      dirtyBytes: counter().describe("The amount of data that remains to be copied."),
+    }),
+    "id",
+    {
+      max: 64,
+    },
+  ).describe("The progress of each disk's copy."),
   links: listByKey(
     struct({
-      name: shortName(),
-      alive: z.boolean("true or false"),
-      rttMs: measure().optional(),
-      roundTrip: struct({ p50Ms: measure(), p99Ms: measure() })
+      name: shortName().describe("The name of the link."),
+      alive: z.boolean("true or false").describe("Whether the link is up."),
+      rttMs: measure().optional().describe("The round-trip time."),
+      roundTrip: struct({ p50Ms: measure().describe("The median."), p99Ms: measure().describe("The 99th percentile.") })
         .optional()
         .describe("The round trip between the agents of the two nodes in the last minute."),
       carriesData: z
@@ -279,17 +294,21 @@ const statusSide = struct({
   ).describe("The replication links, with the shortest of the last round trips in milliseconds."),
   quorums: listByKey(
     struct({
-      seat: oneOf(["preferred", "alternate"]),
-      reachable: z.boolean("true or false"),
-      latencyMs: measure().optional(),
-      inForce: z.boolean("true or false"),
+      seat: oneOf(["preferred", "alternate"]).describe("The role of the quorum server."),
+      reachable: z.boolean("true or false").describe("Whether the server responds."),
+      latencyMs: measure().optional().describe("The server's response time."),
+      inForce: z.boolean("true or false").describe("Whether this is the active quorum server."),
     }),
     "seat",
     { max: 2 },
   )
     .optional()
     .describe("The quorums of the guest as this side sees them, with the time that a request takes, in milliseconds."),
-  checkpoint: struct({ perSecond: measure(), pause: quantiles, dirtyPagesP50: measure() })
+  checkpoint: struct({
+    perSecond: measure().describe("The checkpoint rate."),
+    pause: quantiles.describe("How long a checkpoint pauses the VM."),
+    dirtyPagesP50: measure().describe("The median number of dirty pages per checkpoint."),
+  })
     .optional()
     .describe("Figures of the last checkpoints; absent on a side that takes none."),
   addedLatency: quantiles
@@ -311,7 +330,12 @@ const statusSide = struct({
   })
     .optional()
     .describe("The traffic on the links; absent before the first measurement."),
-  override: struct({ who: text(253), why: text(1_024), at: text(64), term: counter() })
+  override: struct({
+    who: text(253).describe("The user who requested the override."),
+    why: text(1_024).describe("The reason that the user gave."),
+    at: text(64).describe("The time of the request."),
+    term: counter().describe("The quorum term of the override."),
+  })
     .optional()
     .describe("The last time that a person decided which node owns the guest, from the quorum's record."),
   verification: verification

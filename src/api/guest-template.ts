@@ -28,9 +28,9 @@ function refuseDevices<S extends z.ZodType<DeviceLists>>(schema: S, field: strin
 }
 
 const anyDevices = openObject({
-  filesystems: deviceList,
-  gpus: deviceList,
-  hostDevices: deviceList,
+  filesystems: deviceList.describe("Not supported; must be empty."),
+  gpus: deviceList.describe("Not supported; must be empty."),
+  hostDevices: deviceList.describe("Not supported; must be empty."),
 });
 const devices = DEVICE_RULES.filter(({ field }) => field in anyDevices.shape).reduce(
   (schema, { field, message }) => refuseDevices(schema, field, message),
@@ -39,8 +39,10 @@ const devices = DEVICE_RULES.filter(({ field }) => field in anyDevices.shape).re
 
 const instanceSpec = withRule(
   openObject({
-    domain: openObject({ devices: devices.optional() }).describe("Processors, memory and devices."),
-    livenessProbe: openObject({}).optional(),
+    domain: openObject({ devices: devices.optional().describe("The VM's devices, as in KubeVirt.") }).describe(
+      "Processors, memory and devices.",
+    ),
+    livenessProbe: openObject({}).optional().describe("Not supported; must be omitted."),
   }),
   {
     rule: "!has(self.livenessProbe)",
@@ -58,7 +60,10 @@ export const guestTemplate = struct({
         "Volumes that are made for the guest. They are filled on the first side; the other side receives a copy.",
       ),
     template: struct({
-      metadata: openObject({ labels: textMap(64, 63).optional(), annotations: textMap(64, 65_536).optional() })
+      metadata: openObject({
+        labels: textMap(64, 63).optional().describe("The labels of the VMI."),
+        annotations: textMap(64, 65_536).optional().describe("The annotations of the VMI."),
+      })
         .optional()
         .describe("Labels and annotations of both VirtualMachineInstances."),
       spec: instanceSpec.describe("The spec of a VirtualMachineInstance."),

@@ -192,7 +192,10 @@ const spec = withTransitionRule(oneSource, {
 
 const side = struct({
   node: shortName().describe("The node of this side."),
-  vmi: struct({ namespace: objectName(), name: objectName() }).describe("The VirtualMachineInstance of this side."),
+  vmi: struct({
+    namespace: objectName().describe("The namespace of the VMI."),
+    name: objectName().describe("The name of the VMI."),
+  }).describe("The VirtualMachineInstance of this side."),
 });
 
 const quantiles = struct({

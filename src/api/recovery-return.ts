@@ -30,7 +30,10 @@ export const returnStatus = struct({
   message: text(RETURN_SENTENCE_MAX).describe("The phase in words."),
   obstacle: text(RETURN_SENTENCE_MAX).optional().describe("What the return waits for, with the remedy."),
   since: time().describe("When the return was asked for."),
-  vault: struct({ host: text(253), port: wholeNumber(1, 65_535) })
+  vault: struct({
+    host: text(253).describe("The host name or IP address."),
+    port: wholeNumber(1, 65_535).describe("The TCP port."),
+  })
     .optional()
     .describe("Where the guest's nodes reach the vault; absent until the vault has agreed."),
   crossedBytes: counter().optional().describe("How much has crossed the line to the former site."),

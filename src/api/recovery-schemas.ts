@@ -64,12 +64,24 @@ const recoveryTests = struct({
 );
 
 const machine = struct({
-  processors: wholeNumber(1, 65_536),
-  memoryMiB: wholeNumber(1, 2_147_483_647),
-  firmware: oneOf(["BIOS", "UEFI"]),
-  chipset: oneOf(["pc", "q35"]),
-  disks: sequence(struct({ id: text(253), bus: oneOf(["virtio", "sata", "scsi"]) }), { max: 64 }),
-  nics: sequence(struct({ mac: text(64), model: oneOf(["virtio", "e1000", "e1000e", "rtl8139"]) }), { max: 64 }),
+  processors: wholeNumber(1, 65_536).describe("The number of vCPUs."),
+  memoryMiB: wholeNumber(1, 2_147_483_647).describe("The memory size."),
+  firmware: oneOf(["BIOS", "UEFI"]).describe("The firmware type."),
+  chipset: oneOf(["pc", "q35"]).describe("The QEMU machine type."),
+  disks: sequence(
+    struct({
+      id: text(253).describe("The ID of the disk."),
+      bus: oneOf(["virtio", "sata", "scsi"]).describe("The bus of the disk."),
+    }),
+    { max: 64 },
+  ).describe("The VM's disks."),
+  nics: sequence(
+    struct({
+      mac: text(64).describe("The MAC address."),
+      model: oneOf(["virtio", "e1000", "e1000e", "rtl8139"]).describe("The device model."),
+    }),
+    { max: 64 },
+  ).describe("The VM's network interfaces."),
 }).describe("What it takes to start the guest from its disks somewhere else. The guest boots from the first disk.");
 
 export const whenSuperseded = oneOf(["Stop", "Alert"]);
@@ -122,7 +134,10 @@ export const pickRecoverySettings = (spec: RecoverySettings): RecoverySettings =
 /** The part of a GuestPair's spec that agents make a RecoveryOrder of. */
 export const pairRecovery = struct({
   policy: shortName().describe("The DRPolicy. The credentials for the vault have its name in the agent's files."),
-  vault: struct({ host: text(253), port: wholeNumber(1, 65_535) }).describe("Where the vault listens."),
+  vault: struct({
+    host: text(253).describe("The host name or IP address."),
+    port: wholeNumber(1, 65_535).describe("The TCP port."),
+  }).describe("Where the vault listens."),
   objectiveSeconds: recoveryObjectiveSeconds.describe("How old the newest recovery point may become, in seconds."),
   bandwidth: recoverySettings.shape.bandwidth,
   // Unlike a DRPolicy, a GuestPair does not validate the time zone and has no default for the consistency.
@@ -144,13 +159,16 @@ export const pairRecovery = struct({
     manifest: text(KEPT_MACHINE_LENGTH_MAX)
       .optional()
       .describe("The VirtualMachine as JSON, without anything secret. Absent if it is too long."),
-  }),
+  }).describe("The VM's identity and hardware."),
 }).describe("Where recovery points of the guest go, and what the vault has to know about the guest.");
 
 const testResult = struct({
-  at: time(),
-  passed: z.boolean("true or false"),
-  message: z.string("a text").max(RECOVERY_SENTENCE_MAX, `a text of at most ${RECOVERY_SENTENCE_MAX} characters`),
+  at: time().describe("The time of the test."),
+  passed: z.boolean("true or false").describe("Whether the test passed."),
+  message: z
+    .string("a text")
+    .max(RECOVERY_SENTENCE_MAX, `a text of at most ${RECOVERY_SENTENCE_MAX} characters`)
+    .describe("Details of the result."),
 });
 
 const vaultOutlook = {
@@ -212,8 +230,11 @@ export const courierStatus = struct({
   ageSeconds: counter().optional().describe("The age of the newest point when the agent wrote this."),
   backlogBytes: counter().describe("How much the vault lacks."),
   trouble: struct({
-    reason: oneOf(RECOVERY_TROUBLES),
-    message: z.string("a text").max(RECOVERY_SENTENCE_MAX, `a text of at most ${RECOVERY_SENTENCE_MAX} characters`),
+    reason: oneOf(RECOVERY_TROUBLES).describe("The machine-readable cause."),
+    message: z
+      .string("a text")
+      .max(RECOVERY_SENTENCE_MAX, `a text of at most ${RECOVERY_SENTENCE_MAX} characters`)
+      .describe("A human-readable explanation."),
   })
     .optional()
     .describe("Why there is no newer point."),

@@ -95,7 +95,7 @@ const status = struct({
       fitNodesCount: counter().describe("How many of these nodes can take a side of a guest now."),
       quorums: listByKey(
         struct({
-          seat: oneOf(["preferred", "alternate"]),
+          seat: oneOf(["preferred", "alternate"]).describe("The role of the quorum server."),
           reachable: z
             .boolean("true or false")
             .describe("Whether all guests with a side in this site reach the quorum."),
@@ -122,7 +122,7 @@ const status = struct({
       guestsCount: counter().describe("How many guests have this link."),
       aliveCount: counter().describe("For how many of these guests the link works."),
       dataCount: counter().describe("For how many of these guests checkpoints use the link."),
-      roundTrip: struct({ p50Ms: measure(), p99Ms: measure() })
+      roundTrip: struct({ p50Ms: measure().describe("The median."), p99Ms: measure().describe("The 99th percentile.") })
         .optional()
         .describe("The longest round trip of any guest in the last minute, in milliseconds."),
     }),

@@ -28,7 +28,11 @@ export const verification = struct({
   })
     .optional()
     .describe("The last comparison that was completed."),
-  refusal: struct({ at: time(), message: text(1_024).describe("Why, with the remedy."), asked })
+  refusal: struct({
+    at: time().describe("When the comparison was refused or aborted."),
+    message: text(1_024).describe("Why, with the remedy."),
+    asked,
+  })
     .optional()
     .describe("The last comparison that was refused or not completed, if that was later than the last completed one."),
 });

@@ -1297,10 +1297,12 @@ spec:
                             type: string
                             minLength: 1
                             maxLength: 253
+                            description: The host name or IP address.
                           port:
                             type: integer
                             minimum: 1
                             maximum: 65535
+                            description: The TCP port.
                         required:
                           - host
                           - port
@@ -1317,10 +1319,12 @@ spec:
                             type: string
                             minLength: 1
                             maxLength: 253
+                            description: The host name or IP address.
                           port:
                             type: integer
                             minimum: 1
                             maximum: 65535
+                            description: The TCP port.
                         required:
                           - host
                           - port
@@ -1388,11 +1392,13 @@ spec:
                             minLength: 1
                             maxLength: 253
                             pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            description: The namespace of the VMI.
                           name:
                             type: string
                             minLength: 1
                             maxLength: 253
                             pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            description: The name of the VMI.
                         required:
                           - namespace
                           - name
@@ -1571,10 +1577,12 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 253
+                          description: The host name or IP address.
                         port:
                           type: integer
                           minimum: 1
                           maximum: 65535
+                          description: The TCP port.
                       required:
                         - host
                         - port
@@ -1700,20 +1708,24 @@ spec:
                               type: integer
                               minimum: 1
                               maximum: 65536
+                              description: The number of vCPUs.
                             memoryMiB:
                               type: integer
                               minimum: 1
                               maximum: 2147483647
+                              description: The memory size.
                             firmware:
                               type: string
                               enum:
                                 - BIOS
                                 - UEFI
+                              description: The firmware type.
                             chipset:
                               type: string
                               enum:
                                 - pc
                                 - q35
+                              description: The QEMU machine type.
                             disks:
                               maxItems: 64
                               type: array
@@ -1724,16 +1736,19 @@ spec:
                                     type: string
                                     minLength: 1
                                     maxLength: 253
+                                    description: The ID of the disk.
                                   bus:
                                     type: string
                                     enum:
                                       - virtio
                                       - sata
                                       - scsi
+                                    description: The bus of the disk.
                                 required:
                                   - id
                                   - bus
                               x-kubernetes-list-type: atomic
+                              description: The VM's disks.
                             nics:
                               maxItems: 64
                               type: array
@@ -1744,6 +1759,7 @@ spec:
                                     type: string
                                     minLength: 1
                                     maxLength: 64
+                                    description: The MAC address.
                                   model:
                                     type: string
                                     enum:
@@ -1751,10 +1767,12 @@ spec:
                                       - e1000
                                       - e1000e
                                       - rtl8139
+                                    description: The device model.
                                 required:
                                   - mac
                                   - model
                               x-kubernetes-list-type: atomic
+                              description: The VM's network interfaces.
                           required:
                             - processors
                             - memoryMiB
@@ -1773,6 +1791,7 @@ spec:
                         - uid
                         - name
                         - machine
+                      description: The VM's identity and hardware.
                   required:
                     - policy
                     - vault
@@ -1979,13 +1998,16 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 253
+                              description: The ID of the disk.
                             syncPercent:
                               type: number
                               minimum: 0
                               maximum: 100
+                              description: The share of the disk that is in sync.
                             dirtyBytes:
                               type: integer
                               minimum: 0
+                              description: The amount of data that remains to be copied.
                           required:
                             - id
                             - syncPercent
@@ -2005,9 +2027,12 @@ spec:
                               minLength: 1
                               maxLength: 63
                               pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              description: The name of the link.
                             alive:
                               type: boolean
+                              description: Whether the link is up.
                             rttMs:
+                              description: The round-trip time.
                               type: number
                               minimum: 0
                             roundTrip:
@@ -2017,9 +2042,11 @@ spec:
                                 p50Ms:
                                   type: number
                                   minimum: 0
+                                  description: The median.
                                 p99Ms:
                                   type: number
                                   minimum: 0
+                                  description: The 99th percentile.
                               required:
                                 - p50Ms
                                 - p99Ms
@@ -2046,13 +2073,17 @@ spec:
                               enum:
                                 - preferred
                                 - alternate
+                              description: The role of the quorum server.
                             reachable:
                               type: boolean
+                              description: Whether the server responds.
                             latencyMs:
+                              description: The server's response time.
                               type: number
                               minimum: 0
                             inForce:
                               type: boolean
+                              description: Whether this is the active quorum server.
                           required:
                             - seat
                             - reachable
@@ -2067,25 +2098,31 @@ spec:
                           perSecond:
                             type: number
                             minimum: 0
+                            description: The checkpoint rate.
                           pause:
                             type: object
                             properties:
                               p50Ms:
                                 type: number
                                 minimum: 0
+                                description: The median.
                               p99Ms:
                                 type: number
                                 minimum: 0
+                                description: The 99th percentile.
                               maxMs:
                                 type: number
                                 minimum: 0
+                                description: The maximum.
                             required:
                               - p50Ms
                               - p99Ms
                               - maxMs
+                            description: How long a checkpoint pauses the VM.
                           dirtyPagesP50:
                             type: number
                             minimum: 0
+                            description: The median number of dirty pages per checkpoint.
                         required:
                           - perSecond
                           - pause
@@ -2097,12 +2134,15 @@ spec:
                           p50Ms:
                             type: number
                             minimum: 0
+                            description: The median.
                           p99Ms:
                             type: number
                             minimum: 0
+                            description: The 99th percentile.
                           maxMs:
                             type: number
                             minimum: 0
+                            description: The maximum.
                         required:
                           - p50Ms
                           - p99Ms
@@ -2137,17 +2177,21 @@ spec:
                             type: string
                             minLength: 1
                             maxLength: 253
+                            description: The user who requested the override.
                           why:
                             type: string
                             minLength: 1
                             maxLength: 1024
+                            description: The reason that the user gave.
                           at:
                             type: string
                             minLength: 1
                             maxLength: 64
+                            description: The time of the request.
                           term:
                             type: integer
                             minimum: 0
+                            description: The quorum term of the override.
                         required:
                           - who
                           - why
@@ -2212,6 +2256,7 @@ spec:
                               at:
                                 type: string
                                 format: date-time
+                                description: When the comparison was refused or aborted.
                               message:
                                 type: string
                                 minLength: 1
@@ -2434,9 +2479,11 @@ spec:
                                   - Refused
                                   - DiskReadFailed
                                   - LogFull
+                                description: The machine-readable cause.
                               message:
                                 type: string
                                 maxLength: 1024
+                                description: A human-readable explanation.
                             required:
                               - reason
                               - message
@@ -2481,11 +2528,14 @@ spec:
                               at:
                                 type: string
                                 format: date-time
+                                description: The time of the test.
                               passed:
                                 type: boolean
+                                description: Whether the test passed.
                               message:
                                 type: string
                                 maxLength: 1024
+                                description: Details of the result.
                             required:
                               - at
                               - passed
@@ -2545,11 +2595,14 @@ spec:
                                     at:
                                       type: string
                                       format: date-time
+                                      description: The time of the test.
                                     passed:
                                       type: boolean
+                                      description: Whether the test passed.
                                     message:
                                       type: string
                                       maxLength: 1024
+                                      description: Details of the result.
                                   required:
                                     - at
                                     - passed
@@ -2848,12 +2901,14 @@ spec:
                               type: object
                               properties:
                                 labels:
+                                  description: The labels of the VMI.
                                   type: object
                                   additionalProperties:
                                     type: string
                                     maxLength: 63
                                   maxProperties: 64
                                 annotations:
+                                  description: The annotations of the VMI.
                                   type: object
                                   additionalProperties:
                                     type: string
@@ -2867,9 +2922,11 @@ spec:
                                   type: object
                                   properties:
                                     devices:
+                                      description: The VM's devices, as in KubeVirt.
                                       type: object
                                       properties:
                                         filesystems:
+                                          description: Not supported; must be empty.
                                           maxItems: 64
                                           type: array
                                           items:
@@ -2877,6 +2934,7 @@ spec:
                                             x-kubernetes-preserve-unknown-fields: true
                                           x-kubernetes-list-type: atomic
                                         gpus:
+                                          description: Not supported; must be empty.
                                           maxItems: 64
                                           type: array
                                           items:
@@ -2884,6 +2942,7 @@ spec:
                                             x-kubernetes-preserve-unknown-fields: true
                                           x-kubernetes-list-type: atomic
                                         hostDevices:
+                                          description: Not supported; must be empty.
                                           maxItems: 64
                                           type: array
                                           items:
@@ -2904,6 +2963,7 @@ spec:
                                   x-kubernetes-preserve-unknown-fields: true
                                   description: Processors, memory and devices.
                                 livenessProbe:
+                                  description: Not supported; must be omitted.
                                   type: object
                                   x-kubernetes-preserve-unknown-fields: true
                               required:
@@ -3647,10 +3707,12 @@ spec:
                             type: string
                             minLength: 1
                             maxLength: 253
+                            description: The host name or IP address.
                           port:
                             type: integer
                             minimum: 1
                             maximum: 65535
+                            description: The TCP port.
                         required:
                           - host
                           - port
@@ -3667,10 +3729,12 @@ spec:
                             type: string
                             minLength: 1
                             maxLength: 253
+                            description: The host name or IP address.
                           port:
                             type: integer
                             minimum: 1
                             maximum: 65535
+                            description: The TCP port.
                         required:
                           - host
                           - port
@@ -3703,11 +3767,13 @@ spec:
                           minLength: 1
                           maxLength: 253
                           pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          description: The namespace of the VMI.
                         name:
                           type: string
                           minLength: 1
                           maxLength: 253
                           pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          description: The name of the VMI.
                       required:
                         - namespace
                         - name
@@ -3740,11 +3806,13 @@ spec:
                           minLength: 1
                           maxLength: 253
                           pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          description: The namespace of the VMI.
                         name:
                           type: string
                           minLength: 1
                           maxLength: 253
                           pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          description: The name of the VMI.
                       required:
                         - namespace
                         - name
@@ -3941,6 +4009,7 @@ spec:
                         at:
                           type: string
                           format: date-time
+                          description: When the comparison was refused or aborted.
                         message:
                           type: string
                           minLength: 1
@@ -4325,10 +4394,12 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 253
+                              description: The host name or IP address.
                             port:
                               type: integer
                               minimum: 1
                               maximum: 65535
+                              description: The TCP port.
                           required:
                             - host
                             - port
@@ -4563,11 +4634,14 @@ spec:
                         at:
                           type: string
                           format: date-time
+                          description: The time of the test.
                         passed:
                           type: boolean
+                          description: Whether the test passed.
                         message:
                           type: string
                           maxLength: 1024
+                          description: Details of the result.
                       required:
                         - at
                         - passed
@@ -4625,11 +4699,14 @@ spec:
                               at:
                                 type: string
                                 format: date-time
+                                description: The time of the test.
                               passed:
                                 type: boolean
+                                description: Whether the test passed.
                               message:
                                 type: string
                                 maxLength: 1024
+                                description: Details of the result.
                             required:
                               - at
                               - passed
@@ -5262,6 +5339,7 @@ spec:
                               enum:
                                 - preferred
                                 - alternate
+                              description: The role of the quorum server.
                             reachable:
                               type: boolean
                               description: Whether all guests with a side in this site reach the quorum.
@@ -5323,9 +5401,11 @@ spec:
                           p50Ms:
                             type: number
                             minimum: 0
+                            description: The median.
                           p99Ms:
                             type: number
                             minimum: 0
+                            description: The 99th percentile.
                         required:
                           - p50Ms
                           - p99Ms

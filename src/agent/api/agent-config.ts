@@ -1,36 +1,4 @@
-/**
- * The agent's own configuration file (YAML or JSON). Flags of the same name override it; see main/agent.ts.
- *
- *   node: host-a
- *   runDirectory: /run/twinrun          # on tmpfs; short, for it holds unix sockets
- *   assignments: /etc/twinrun/assignments.yaml
- *   quorum: [{ host: 10.0.0.9, port: 7000 }]
- *   tls: { certPath: /etc/twinrun/tls.crt, keyPath: /etc/twinrun/tls.key, caPath: /etc/twinrun/ca.crt }
- *   shim: /usr/lib/twinrun/shim.so      # left out: QEMU runs without the shim, and the engine says what that costs
- *   heartbeatPort: 7001                 # left out: no heartbeats between agents
- *   uplinks: [eth0]                     # interfaces (or files that read 1 while the way works) over which clients reach the
- *                                       # guests; while one is down, guests go to the peer if its uplinks are up
- *   metrics: { host: 0.0.0.0, port: 9443 }   # over mutual TLS; left out: only the unix socket RUN/agent.sock
- *   watchdogs: [{ host: 10.0.0.9, port: 7700 }]      # are told how the node is; left out: nobody is
- *   hardware: { policy: Move, ignore: [disk/sdc] }   # default: Report, ignore nothing; docs/guides/monitoring/hardware.md
- *   stateDirectory: /var/lib/twinrun    # what is known of the hardware outlives a boot there; default: the run directory.
- *                                       # Also the generations of VMs on block devices; default for those: /var/lib/twinrun
- *   traceDirectory: /var/log/twinrun    # left out: engines write no traces
- *   cacheDirectory: /var/cache/twinrun  # compiled code of the engine, saves 24 MiB per engine; default: RUN/.cache
- *   logLevel: info
- *
- * On a node of Kubernetes, where KubeVirt starts QEMU and GuestPairs say which guests are here:
- *
- *   assignments: kubernetes             # in place of the file's path; the file's guests and pods' guests do not mix
- *   kubernetes: { namespace: twinrun }  # where the operator keeps GuestPairs; kubeconfig and context: left out in a pod
- *   quorum: []                          # replicas outside the cluster
- *   quorumService: twinrun-quorum       # those of this Service, too
- *   stateDirectory: /var/lib/twinrun    # on the node's disk: its key and certificate, which the operator signs, and where the
- *                                       # quorum was last; then `tls` is left out
- *   podLogsDirectory: /var/log/pods     # kubelet's; the names in it tell whose pod a QEMU is in
- *
- * There the shim is in the pods and `shim` means nothing, and the certificate may come after the agent has started.
- */
+/** Schema of the agent's configuration file (YAML or JSON). docs/reference/config-files.md is generated from it. */
 import { z } from "zod";
 import { parseInput } from "../../api/checked-input.ts";
 import { HARDWARE_POLICIES } from "../../api/hardware-fault.ts";
@@ -42,15 +10,18 @@ const text = (what: string): z.ZodString => z.string(what).min(1, what);
 const port = z.int("a TCP port from 1 to 65535").min(1, "a TCP port from 1 to 65535").max(65_535, "a TCP port");
 
 const endpoint = z.strictObject(
-  { host: text("a host name or address"), port },
+  {
+    host: text("a host name or address").describe("The host name or IP address."),
+    port: port.describe("The TCP port."),
+  },
   { error: (issue) => (issue.code === "unrecognized_keys" ? undefined : "an object with host and port") },
 );
 
 const tlsFiles = z.strictObject(
   {
-    certPath: text("the path of this node's certificate (PEM)"),
-    keyPath: text("the path of this node's private key (PEM)"),
-    caPath: text("the path of the authority's certificate (PEM)"),
+    certPath: text("the path of this node's certificate (PEM)").describe("The certificate file (PEM)."),
+    keyPath: text("the path of this node's private key (PEM)").describe("The private key file (PEM)."),
+    caPath: text("the path of the authority's certificate (PEM)").describe("The CA certificate file (PEM)."),
   },
   {
     error: (issue) => (issue.code === "unrecognized_keys" ? undefined : "an object with certPath, keyPath and caPath"),
@@ -59,48 +30,81 @@ const tlsFiles = z.strictObject(
 
 const hardware = z.strictObject(
   {
-    policy: z.enum(HARDWARE_POLICIES, "Report or Move").default("Report"),
-    ignore: z.array(text("a part such as disk/sdc"), "a list of parts").default([]),
+    policy: z
+      .enum(HARDWARE_POLICIES, "Report or Move")
+      .default("Report")
+      .describe(
+        "The response to a predicted failure. Move also switches VMs over. On Kubernetes the operator's policy applies.",
+      ),
+    ignore: z
+      .array(text("a part such as disk/sdc"), "a list of parts")
+      .default([])
+      .describe("Components whose faults are ignored, such as disk/sdc."),
   },
   { error: (issue) => (issue.code === "unrecognized_keys" ? undefined : "an object with policy and ignore") },
 );
 
-const agentConfig = z
+export const agentConfig = z
   .strictObject(
     {
-      node: text("the name of this node, as the peers and its certificate know it").regex(
-        /^[a-z0-9]([-a-z0-9.]{0,61}[a-z0-9])?$/,
-        'a name of lower-case letters, digits, "-" and "."',
+      node: text("the name of this node, as the peers and its certificate know it")
+        .regex(/^[a-z0-9]([-a-z0-9.]{0,61}[a-z0-9])?$/, 'a name of lower-case letters, digits, "-" and "."')
+        .describe("The name of this node, as in its certificate."),
+      runDirectory: text("a directory for sockets and state, such as /run/twinrun")
+        .regex(/^\//, "an absolute path")
+        .describe("The directory for Unix sockets and runtime state. Use a short absolute path on tmpfs."),
+      assignments: text('the path of the assignment file, or "kubernetes"').describe(
+        "The path of the assignment file, or `kubernetes` to read GuestPairs instead.",
       ),
-      runDirectory: text("a directory for sockets and state, such as /run/twinrun").regex(/^\//, "an absolute path"),
-      assignments: text('the path of the assignment file, or "kubernetes"'),
       kubernetes: z
         .strictObject(
           {
-            namespace: text("the namespace of the GuestPairs").regex(
-              /^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/,
-              "a namespace",
-            ),
-            kubeconfig: text("the path of a kubeconfig file").optional(),
-            context: text("a context of the kubeconfig file").optional(),
+            namespace: text("the namespace of the GuestPairs")
+              .regex(/^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/, "a namespace")
+              .describe("The namespace of the GuestPairs."),
+            kubeconfig: text("the path of a kubeconfig file")
+              .optional()
+              .describe("The kubeconfig file. Omit it in a pod."),
+            context: text("a context of the kubeconfig file")
+              .optional()
+              .describe("The kubeconfig context. Default: the current context."),
           },
           {
             error: (issue) => (issue.code === "unrecognized_keys" ? undefined : "an object with namespace"),
           },
         )
-        .optional(),
-      quorum: z.array(endpoint, "the list of quorum endpoints").default([]),
-      quorumService: text("the name of the quorum's Service").optional(),
-      stateDirectory: text("a directory on the node's disk").regex(/^\//, "an absolute path").optional(),
+        .optional()
+        .describe("Cluster access. Required with `assignments: kubernetes`."),
+      quorum: z
+        .array(endpoint, "the list of quorum endpoints")
+        .default([])
+        .describe("The quorum servers. Without Kubernetes at least one is required."),
+      quorumService: text("the name of the quorum's Service")
+        .optional()
+        .describe("On Kubernetes, a Service whose endpoints are added to `quorum`."),
+      stateDirectory: text("a directory on the node's disk")
+        .regex(/^\//, "an absolute path")
+        .optional()
+        .describe(
+          "The directory for state that survives a reboot: hardware history, disk generations of block devices and, on " +
+            "Kubernetes, the node's certificate and the last quorum endpoints. Default: `runDirectory` (/var/lib/twinrun for " +
+            "generations).",
+        ),
       podLogsDirectory: text("kubelet's directory of pods' logs")
         .regex(/^\//, "an absolute path")
-        .default("/var/log/pods"),
-      tls: tlsFiles.optional(),
+        .default("/var/log/pods")
+        .describe("The kubelet's directory of pod logs, which identifies the pod of a QEMU process."),
+      tls: tlsFiles
+        .optional()
+        .describe(
+          "This node's credentials. Required, except on Kubernetes with `stateDirectory`, where the operator issues them.",
+        ),
       // The dynamic linker takes spaces and colons for separators.
       shim: text("the path of the preload shim")
         .regex(/^[^\s:]+$/, "a path without spaces and colons")
-        .optional(),
-      heartbeatPort: port.optional(),
+        .optional()
+        .describe("The library to preload into QEMU. Ignored on Kubernetes. Default: no shim."),
+      heartbeatPort: port.optional().describe("The port for heartbeats between agents. Default: no heartbeats."),
       uplinks: z
         .array(
           text("the name of an interface, or the path of a file").regex(
@@ -108,20 +112,36 @@ const agentConfig = z
             "an interface or path",
           ),
         )
-        .default([]),
-      hardware: hardware.prefault({}),
-      metrics: endpoint.optional(),
-      watchdogs: z.array(endpoint, "the list of watchdogs").max(4, "a list of up to 4 watchdogs").default([]),
-      traceDirectory: text("a directory for traces").optional(),
-      cacheDirectory: text("a directory for compiled code").optional(),
+        .default([])
+        .describe(
+          "Interfaces over which clients reach the VMs, or files that contain 1 while that path works. If one is down, VMs " +
+            "switch over to a peer whose uplinks are up.",
+        ),
+      hardware: hardware.prefault({}).describe("Hardware monitoring. See docs/guides/monitoring/hardware.md."),
+      metrics: endpoint
+        .optional()
+        .describe("Where to serve metrics over mutual TLS. Default: only on agent.sock in `runDirectory`."),
+      watchdogs: z
+        .array(endpoint, "the list of watchdogs")
+        .max(4, "a list of up to 4 watchdogs")
+        .default([])
+        .describe("The watchdogs to report to."),
+      traceDirectory: text("a directory for traces")
+        .optional()
+        .describe("The directory for engine traces. Default: no traces."),
+      cacheDirectory: text("a directory for compiled code")
+        .optional()
+        .describe("The compile cache, which saves 24 MiB per engine. Default: .cache in `runDirectory`."),
       logLevel: z
         .enum(["debug", "info", "warn", "error", "silent"], "debug, info, warn, error or silent")
-        .default("info"),
+        .default("info")
+        .describe("The minimum log level."),
       stopTimeoutMs: z
         .int("the time for hand-overs at a stop")
         .min(0, "0 or more")
         .max(600_000, "at most 600000")
-        .default(20_000),
+        .default(20_000)
+        .describe("The timeout for switchovers when the agent stops."),
     },
     {
       error: (issue) => (issue.code === "unrecognized_keys" ? undefined : "an object"),

@@ -1,43 +1,4 @@
-/**
- * The assignment file: which guests this node runs and with whom, for hosts without Kubernetes. YAML or JSON:
- *
- *   guests:
- *     - guest: web
- *       peerNode: host-b
- *       firstPrimary: host-a
- *       port: 7100
- *       links:
- *         - { name: direct, localHost: 10.0.0.1, peerHost: 10.0.0.2 }
- *       disks:
- *         - { id: disk0, path: /var/lib/twinrun/web.raw }
- *       qemu:
- *         binary: /usr/bin/qemu-system-x86_64
- *         args: ["-machine", "q35", ...]          # without -S, -incoming and -qmp
- *       checkpoint: { maxAddedLatencyMs: 50, minIntervalMs: 5, maxIntervalMs: 1000 }     # these are the defaults
- *       failover: { detectionTimeoutMs: 500 }     # 2000 in HighAvailability
- *       tracker: auto
- *       linkCapacity: { ownMiBPerSecond: 1000, peerMiBPerSecond: 1000 }   # left out; what all links of this host carry together,
- *                                               # and all of the peer's: guests that want more than their share are slowed down
- *       fullResync: "2026-11-27"                # left out; another word than before: copy everything once more
- *       verify: "2026-11-27"                    # left out; another word than before: compare the standby with the guest
- *       recovery:                               # left out: no recovery points far away; the same on both hosts
- *         vault: vault.example.org:7443
- *         tls: { certPath: /etc/twinrun/site.crt, keyPath: /etc/twinrun/site.key, caPath: /etc/twinrun/vault-ca.crt }
- *         directory: /var/lib/twinrun/recovery  # on a disk, for what the vault lacks: a GiB, or a tenth of what is free there
- *         objectiveSeconds: 60                  # the newest point is never to be older than this
- *         consistency: Crash                    # or Application: the guest's agent freezes its file systems for one point an hour
- *         group: shop                           # left out; guests with the same word have points of one instant
- *         bandwidth:                            # of all guests of this host that send to this vault; left out: no limit
- *           mibPerSecond: 10
- *           hours: [{ from: "08:00", to: "18:00", mibPerSecond: 2 }]
- *         timeZone: Europe/Berlin               # of these hours; left out: that of the host
- *         memory: { everyMinutes: 15 }          # points from which the guest goes on instead of booting; left out: none
- *         whenSuperseded: Stop                  # or Alert: the guest runs on here while another site runs it, too
- *         uid: web                              # default: the guest's name; another word for another guest of the same name
- *
- * Every field that is not listed with a default is required; a field that is not listed is a mistake. The result is a
- * GuestAssignment of replication/core/assignment.ts (the compiler checks it where the agent takes it).
- */
+/** Schema of the assignment file for hosts without Kubernetes (YAML or JSON). docs/reference/config-files.md is generated from it. */
 import { z } from "zod";
 import { parseHostPort } from "../../lib/host-port.ts";
 import { parseInput } from "../../api/checked-input.ts";
@@ -74,14 +35,19 @@ function sayObject(issue: z.core.$ZodRawIssue, what: string): string | undefined
 }
 
 const link = object("a link with name, localHost and peerHost", {
-  name: name("the name of the link"),
-  localHost: host("the address of this host on the link"),
-  peerHost: host("the address of the peer on the link"),
+  name: name("the name of the link").describe("The name of the link."),
+  localHost: host("the address of this host on the link").describe("The address of this host on the link."),
+  peerHost: host("the address of the peer on the link").describe("The address of the peer on the link."),
 });
 
 const disk = object("a disk with id and path", {
-  id: z.string("the id or node-name the disk has in qemu.args").min(1, "the id or node-name the disk has in qemu.args"),
-  path: path("the raw image or block device of the disk on this host"),
+  id: z
+    .string("the id or node-name the disk has in qemu.args")
+    .min(1, "the id or node-name the disk has in qemu.args")
+    .describe("The disk's id or node-name in the QEMU arguments."),
+  path: path("the raw image or block device of the disk on this host").describe(
+    "The raw image or block device on this host.",
+  ),
 });
 
 /** QEMU arguments that the agent adds itself, or that would take control of QEMU away from it. */
@@ -113,76 +79,131 @@ const timeOfDay = (what: string): z.ZodString =>
 const vaultPlace = "the vault's HOST:PORT, such as vault.example.org:7443";
 
 const recovery = object("an object with vault, tls and directory", {
-  vault: z.string(vaultPlace).refine((given) => (parseHostPort(given)?.port ?? 0) > 0, `must be ${vaultPlace}`),
+  vault: z
+    .string(vaultPlace)
+    .refine((given) => (parseHostPort(given)?.port ?? 0) > 0, `must be ${vaultPlace}`)
+    .describe("The vault's address, as HOST:PORT."),
   tls: object("an object with certPath, keyPath and caPath", {
-    certPath: path("the certificate of this site (PEM)"),
-    keyPath: path("its private key (PEM)"),
-    caPath: path("the certificate of the vault's authority (PEM)"),
-  }),
-  directory: path("a directory on a disk, for what the vault lacks"),
-  objectiveSeconds: recoveryObjectiveSeconds.default(60),
+    certPath: path("the certificate of this site (PEM)").describe("The certificate file (PEM)."),
+    keyPath: path("its private key (PEM)").describe("The private key file (PEM)."),
+    caPath: path("the certificate of the vault's authority (PEM)").describe("The CA certificate file (PEM)."),
+  }).describe("This site's credentials for the vault."),
+  directory: path("a directory on a disk, for what the vault lacks").describe(
+    "An on-disk directory for writes that are not yet sent. It uses up to 1 GiB, or a tenth of the free space.",
+  ),
+  objectiveSeconds: recoveryObjectiveSeconds
+    .default(60)
+    .describe("The RPO: the maximum age of the latest recovery point."),
   // Accepts more than a DRPolicy does, such as fractions of a MiB and up to 24 periods.
   bandwidth: object("an object with mibPerSecond or hours", {
-    mibPerSecond: rate().optional(),
+    mibPerSecond: rate().optional().describe("The limit outside of `hours`. Default: unlimited."),
     hours: z
       .array(
         object("an object with from, to and mibPerSecond", {
-          from: timeOfDay("the time at which the limit begins"),
-          to: timeOfDay("the time at which the limit ends"),
-          mibPerSecond: rate(),
+          from: timeOfDay("the time at which the limit begins").describe("The start of the period, as HH:MM."),
+          to: timeOfDay("the time at which the limit ends").describe("The end of the period, as HH:MM."),
+          mibPerSecond: rate().describe("The limit during the period."),
         }),
         "a list of hours with their limits",
       )
       .max(24, "a list of at most 24 hours with their limits")
-      .optional(),
-  }).optional(),
-  timeZone: z.string(TIME_ZONE_HINT).refine(isTimeZone, `must be ${TIME_ZONE_HINT}`).optional(),
-  consistency: consistency.optional(),
-  group: name("the name of a group").optional(),
-  memory: recoveryMemory.strict().optional(),
-  whenSuperseded: whenSuperseded.optional(),
+      .optional()
+      .describe("Daily periods with their own limits."),
+  })
+    .optional()
+    .describe("The limit for all VMs of this host that send to this vault. Default: unlimited."),
+  timeZone: z
+    .string(TIME_ZONE_HINT)
+    .refine(isTimeZone, `must be ${TIME_ZONE_HINT}`)
+    .optional()
+    .describe("The IANA time zone of `hours`. Default: the host's time zone."),
+  consistency: consistency
+    .optional()
+    .describe("With Application, the guest agent freezes the file systems for one point per hour. Default: Crash."),
+  group: name("the name of a group")
+    .optional()
+    .describe("A consistency group: its VMs get recovery points of the same instant."),
+  memory: recoveryMemory
+    .strict()
+    .optional()
+    .describe("Adds memory to some points, so that the VM resumes instead of booting. Default: disks only."),
+  whenSuperseded: whenSuperseded
+    .optional()
+    .describe("Whether the VM stops here or keeps running (Alert) when another site starts it. Default: Stop."),
   uid: z
     .string("the guest's own id at the vault")
     .regex(/^[A-Za-z0-9][-\w.]{0,127}$/, 'an id of letters, digits, "-", "_" and "."')
-    .optional(),
+    .optional()
+    .describe("The VM's ID in the vault. Change it for a different VM with the same name. Default: the VM's name."),
 });
 
 const anyGuest = object("a guest", {
-  guest: name("the name of the guest").refine((given) => !given.endsWith(".sock"), {
-    message: "must not end in .sock, for it names a directory beside the agent's socket",
-  }),
+  guest: name("the name of the guest")
+    .refine((given) => !given.endsWith(".sock"), {
+      message: "must not end in .sock, for it names a directory beside the agent's socket",
+    })
+    .describe("The name of the VM."),
   mode: z
     .enum(["FaultTolerant", "HighAvailability"], "the level of availability, FaultTolerant or HighAvailability")
-    .default("FaultTolerant"),
-  peerNode: name("the name of the node that holds the other side"),
-  firstPrimary: name("the name of the node that runs the guest the first time"),
-  port: wholeNumber("the port on which both engines of this guest listen", 1, 65_535),
+    .default("FaultTolerant")
+    .describe("The protection mode."),
+  peerNode: name("the name of the node that holds the other side").describe("The node of the other replica."),
+  firstPrimary: name("the name of the node that runs the guest the first time").describe(
+    "The node on which the VM first starts.",
+  ),
+  port: wholeNumber("the port on which both engines of this guest listen", 1, 65_535).describe(
+    "The replication port of this VM on both hosts.",
+  ),
   links: z
     .array(link, "the list of replication links to the peer, the first one preferred")
     .min(1, "a list of at least one replication link to the peer")
-    .max(8, "a list of at most 8 replication links"),
-  disks: z.array(disk, "the list of disks, [] for none").max(64, "a list of at most 64 disks"),
+    .max(8, "a list of at most 8 replication links")
+    .describe("The replication links to the peer. The first is preferred."),
+  disks: z
+    .array(disk, "the list of disks, [] for none")
+    .max(64, "a list of at most 64 disks")
+    .describe("The disks to replicate; may be empty."),
   qemu: object("an object with binary and args", {
-    binary: z.string("the QEMU to run").min(1, "the QEMU to run, such as /usr/bin/qemu-system-x86_64"),
-    args: qemuArgs,
-  }),
-  checkpoint: checkpointContract.strict().prefault({}),
+    binary: z
+      .string("the QEMU to run")
+      .min(1, "the QEMU to run, such as /usr/bin/qemu-system-x86_64")
+      .describe("The QEMU executable."),
+    args: qemuArgs.describe("QEMU's arguments, without -S, -incoming, -qmp, -daemonize, -pidfile and -run-with."),
+  }).describe("How to start QEMU."),
+  checkpoint: checkpointContract.strict().prefault({}).describe("Checkpoint frequency and limits."),
   failover: object("an object with detectionTimeoutMs", {
     detectionTimeoutMs: detectionTimeoutMs.optional(),
-  }).prefault({}),
+  })
+    .prefault({})
+    .describe("Failure detection."),
   tracker: z
     .enum(
       ["auto", "dirtyLog", "userfaultfd", "softDirty", "comparison"],
       "auto, dirtyLog, userfaultfd, softDirty or comparison",
     )
-    .default("auto"),
+    .default("auto")
+    .describe("The method of tracking dirty memory pages."),
   linkCapacity: object("an object with ownMiBPerSecond and peerMiBPerSecond", {
-    ownMiBPerSecond: capacity("what this host's replication links carry").optional(),
-    peerMiBPerSecond: capacity("what the peer's replication links carry").optional(),
-  }).optional(),
-  fullResync: z.string("text").max(253, "at most 253 characters").optional(),
-  verify: z.string("text").max(253, "at most 253 characters").optional(),
-  recovery: recovery.optional(),
+    ownMiBPerSecond: capacity("what this host's replication links carry")
+      .optional()
+      .describe("The bandwidth of this host's links."),
+    peerMiBPerSecond: capacity("what the peer's replication links carry")
+      .optional()
+      .describe("The bandwidth of the peer's links."),
+  })
+    .optional()
+    .describe("The total bandwidth of the replication links. If set, VMs that exceed their share are throttled."),
+  fullResync: z
+    .string("text")
+    .max(253, "at most 253 characters")
+    .optional()
+    .describe("Set a new value, such as the date, to request a full resync."),
+  verify: z
+    .string("text")
+    .max(253, "at most 253 characters")
+    .optional()
+    .describe("Set a new value to request a comparison of the standby with the primary."),
+  recovery: recovery.optional().describe("Disaster recovery. Use the same settings on both hosts. Default: disabled."),
 }).superRefine((assignment, context) => {
   if (assignment.recovery !== undefined && assignment.disks.length === 0) {
     const message = "has nothing to keep: the guest has no disks; name them, or remove recovery";
@@ -196,10 +217,13 @@ const guest = anyGuest.transform((given) => ({
   failover: { detectionTimeoutMs: decideDetectionMs(given) },
 }));
 
-const assignmentFile = object("an object with the field guests", {
-  guests: z.array(guest, "the list of guests, [] for none").superRefine((guests, context) => {
-    refuseRepeated(context, undefined, guests, ["guest", "port"]);
-  }),
+export const assignmentFile = object("an object with the field guests", {
+  guests: z
+    .array(guest, "the list of guests, [] for none")
+    .superRefine((guests, context) => {
+      refuseRepeated(context, undefined, guests, ["guest", "port"]);
+    })
+    .describe("The VMs that have a replica on this host."),
 });
 
 export type AssignmentFile = z.output<typeof assignmentFile>;

@@ -1,62 +1,4 @@
-/**
- * The configuration file of a vault (YAML or JSON). Sources cannot change any of it.
- *
- *   listen: { host: 0.0.0.0, port: 7443 }      # over mutual TLS; sources and readers connect to it
- *   directory: /var/lib/twinrun-vault          # the recovery points
- *   runDirectory: /run/twinrun-vault           # sockets; short, and only for the vault's user
- *   tls: { certPath: /etc/twinrun/vault.crt, keyPath: /etc/twinrun/vault.key, caPath: /etc/twinrun/ca.crt }
- *   sites:                                     # who may send: the names in the certificates of sites
- *     hamburg:
- *       guestsMax: 100
- *       gibMax: 2000                           # of this computer's disk; left out: all of it
- *       guestsPerNamespaceMax: 50              # left out: half of guestsMax, but at least 10
- *       gibPerNamespaceMax: 500                # left out: all of the site's
- *       memory: true                           # points may have the memory of their guest; left out: false, see below
- *       objectiveMax: 15m                      # a point is late after this time, whatever objective the site has told
- *       guests:                                # left out: each guest starts from its first disk, on `network`
- *         shop/web:
- *           kernel: /srv/web/vmlinuz           # for a guest that is started from outside its disks
- *           initrd: /srv/web/initrd.img
- *           append: console=ttyS0 root=/dev/vda
- *           proof: { port: 5432 }              # in place of the one in `tests`
- *           networks: [{ bridge: br1 }]        # one for each of its NICs, in place of `network`
- *           isWatched: false                   # left out: true; false: nobody minds that its points get old
- *   operators: [admin]                         # certificates that may read all guests and start them elsewhere
- *   retention: { recent: 30m, recentMax: 30, hourly: 24h, daily: 10d, weekly: 0d, monthly: 0d }      # these are the defaults
- *   lockedFor: 10d                             # daily points are locked, and so kept, this long; left out: as `daily`, up to 10d
- *   timeZone: Europe/Berlin                    # of `tests.at`, `verify.at`, weeks and months; left out: that of this host
- *   encryptionKeyPath: /etc/twinrun/points.key # left out: points are not encrypted
- *   previousEncryptionKeyPath: /etc/twinrun/old.key       # at its start the vault replaces this key with the one above
- *   copies:                                    # of points, in an S3 store with Object Lock; left out: none
- *     endpoint: https://s3.example.org
- *     bucket: twinrun-copies                   # made with Object Lock
- *     accessKeyIdPath: /etc/twinrun/s3/accessKeyId          # files with one line each, read anew when they change
- *     secretAccessKeyPath: /etc/twinrun/s3/secretAccessKey
- *     caPath: /etc/twinrun/s3/ca.crt           # left out: the authorities that Node knows
- *     region: us-east-1                        # this default and those below are for most stores
- *     pathStyle: true                          # false: the bucket is part of the host name
- *     mode: Compliance                         # nobody unlocks a copy early; Governance: who has a special right does
- *     lockedFor: 30d                           # from when a point was copied
- *     every: 4h                                # how often a point of each guest is copied
- *     wholeEvery: 7d                           # how often whole disks are copied, and not only what has changed
- *     mibPerSecond: 10                         # left out: as fast as the line is
- *   tests: { everyDays: 7, at: "03:00", patienceSeconds: 300, proof: { text: "login:" } }   # everyDays: 0 turns the schedule off
- *   verify: { everyDays: 7, at: "01:00" }      # when all points are read to find damage; everyDays: 0 turns it off
- *   network: { bridge: br0 }                   # of guests that are started here; or { tap: tap0 }
- *   accelerator: kvm                           # left out: kvm where this computer has it, else tcg
- *   qemu: /usr/libexec/qemu-kvm                # left out: qemu-system-x86_64
- *   sandbox: { enabled: true, firstUid: 1879048192, uidsCount: 16777216 }   # QEMU's chroot and users, if the vault runs as root
- *   firmware: { code: /usr/share/OVMF/OVMF_CODE_4M.fd, variables: /usr/share/OVMF/OVMF_VARS_4M.fd }      # left out: looked for
- *   metrics: { host: 0.0.0.0, port: 9443 }     # over mutual TLS; left out: none
- *   logLevel: info
- *
- * QEMU trusts the state of a machine that it is to go on with. With `memory` a site that was taken over could therefore take
- * over that QEMU, and without `sandbox` this host as well.
- *
- * `proof` is what shows that a guest has started: something answers on its TCP port `port` (`address` is needed only for a guest
- * that never says its own), or its serial console says `text`; with both, both. Left out: the guest agent answers, or a login
- * prompt stands on the serial console.
- */
+/** Schema of the vault's configuration file (YAML or JSON). docs/reference/config-files.md is generated from it. */
 import { z } from "zod";
 import { parseDuration } from "../../lib/duration.ts";
 import { parseInput } from "../../api/checked-input.ts";
@@ -91,59 +33,114 @@ const peerName = (what: string): z.ZodString => z.string(what).regex(PEER_NAME, 
 
 const endpoint = (portElse: number) =>
   object("an object with host and port", {
-    host: z.string("a host name or address").min(1, "a host name or address"),
-    port: wholeNumber("a TCP port", 0, 65_535).default(portElse),
+    host: z.string("a host name or address").min(1, "a host name or address").describe("The host name or IP address."),
+    port: wholeNumber("a TCP port", 0, 65_535).default(portElse).describe("The TCP port."),
   });
 
 const tlsFiles = object("an object with certPath, keyPath and caPath", {
-  certPath: path("the vault's certificate (PEM)"),
-  keyPath: path("the vault's private key (PEM)"),
-  caPath: path("the authority's certificate (PEM)"),
+  certPath: path("the vault's certificate (PEM)").describe("The certificate file (PEM)."),
+  keyPath: path("the vault's private key (PEM)").describe("The private key file (PEM)."),
+  caPath: path("the authority's certificate (PEM)").describe("The CA certificate file (PEM)."),
 });
 
 const INTERFACE = /^[^/\s,=]{1,15}$/;
 const network = object("an object with bridge or tap", {
-  bridge: z.string("the name of a bridge").regex(INTERFACE, "the name of a bridge").optional(),
-  tap: z.string("the name of a tap").regex(INTERFACE, "the name of a tap").optional(),
+  bridge: z
+    .string("the name of a bridge")
+    .regex(INTERFACE, "the name of a bridge")
+    .optional()
+    .describe("The bridge to attach to. Set either `bridge` or `tap`."),
+  tap: z
+    .string("the name of a tap")
+    .regex(INTERFACE, "the name of a tap")
+    .optional()
+    .describe("The tap device to use."),
 }).refine(({ bridge, tap }) => (bridge === undefined) !== (tap === undefined), "must have either bridge or tap");
 
 const proof = object("an object with port or text", {
-  port: wholeNumber("a TCP port of the guest", 1, 65_535).optional(),
-  address: z.ipv4("the guest's IPv4 address").optional(),
-  text: z.string("a text").min(1, "a text of the guest's serial console").max(256, "a text of up to 256").optional(),
+  port: wholeNumber("a TCP port of the guest", 1, 65_535)
+    .optional()
+    .describe("A TCP port of the VM that must accept connections."),
+  address: z
+    .ipv4("the guest's IPv4 address")
+    .optional()
+    .describe("The VM's IPv4 address. Only needed if the VM never announces it."),
+  text: z
+    .string("a text")
+    .min(1, "a text of the guest's serial console")
+    .max(256, "a text of up to 256")
+    .optional()
+    .describe("Text that must appear on the serial console."),
 }).refine(({ port, text }) => port !== undefined || text !== undefined, "must have port or text");
 
 const guest = object("an object such as { proof: { port: 5432 } }", {
-  kernel: path("the guest's kernel").optional(),
-  initrd: path("the guest's initial RAM disk").optional(),
-  append: z.string("the kernel's command line").max(4_096, "the kernel's command line").optional(),
-  proof: proof.optional(),
-  networks: z.array(network, "a list of networks, one for each NIC").max(64, "a list of up to 64").optional(),
-  isWatched: z.boolean("true or false").default(true),
+  kernel: path("the guest's kernel")
+    .optional()
+    .describe("A kernel on this host, for direct kernel boot. Default: boot from the first disk."),
+  initrd: path("the guest's initial RAM disk").optional().describe("The initial RAM disk. Requires `kernel`."),
+  append: z
+    .string("the kernel's command line")
+    .max(4_096, "the kernel's command line")
+    .optional()
+    .describe("The kernel command line. Requires `kernel`."),
+  proof: proof.optional().describe("Overrides the `proof` of `tests` for this VM."),
+  networks: z
+    .array(network, "a list of networks, one for each NIC")
+    .max(64, "a list of up to 64")
+    .optional()
+    .describe("One network per NIC. Overrides `network`."),
+  isWatched: z.boolean("true or false").default(true).describe("Whether late recovery points of this VM are reported."),
 }).refine(({ kernel, initrd, append }) => kernel !== undefined || (initrd === undefined && append === undefined), {
   path: ["kernel"],
   message: "must be there where initrd or append is",
 });
 
 const site = object("an object such as { guestsMax: 100 }", {
-  guestsMax: wholeNumber("the greatest number of guests", 1, 1_000).default(100),
-  gibMax: wholeNumber("the room for this site's points in GiB", 1, 1_000_000_000).optional(),
-  guestsPerNamespaceMax: wholeNumber("the greatest number of VMs of one namespace", 1, 1_000).optional(),
-  gibPerNamespaceMax: wholeNumber("the storage for one namespace's points in GiB", 1, 1_000_000_000).optional(),
-  memory: z.boolean("true or false").default(false),
-  objectiveMax: duration("how old the newest point may be").optional(),
-  guests: z.record(z.string(), guest, "guests by their names, such as shop/web").default({}),
+  guestsMax: wholeNumber("the greatest number of guests", 1, 1_000).default(100).describe("The maximum number of VMs."),
+  gibMax: wholeNumber("the room for this site's points in GiB", 1, 1_000_000_000)
+    .optional()
+    .describe("The storage quota in GiB. Default: unlimited."),
+  guestsPerNamespaceMax: wholeNumber("the greatest number of VMs of one namespace", 1, 1_000)
+    .optional()
+    .describe("The maximum number of VMs per namespace. Default: half of `guestsMax`, but at least 10."),
+  gibPerNamespaceMax: wholeNumber("the storage for one namespace's points in GiB", 1, 1_000_000_000)
+    .optional()
+    .describe("The storage quota per namespace in GiB. Default: the site's quota."),
+  memory: z
+    .boolean("true or false")
+    .default(false)
+    .describe(
+      "Accept points with memory. QEMU trusts the state that it resumes, so a compromised site could take control of " +
+        "that QEMU process and, without `sandbox`, of this host.",
+    ),
+  objectiveMax: duration("how old the newest point may be")
+    .optional()
+    .describe("The age, such as 15m, at which a point is late regardless of the site's own RPO."),
+  guests: z
+    .record(z.string(), guest, "guests by their names, such as shop/web")
+    .default({})
+    .describe("Settings for individual VMs, by names such as shop/web."),
 });
 
 const hasPeerNames = (named: object): boolean => Object.keys(named).every((name) => PEER_NAME.test(name));
 
 const retention = object("an object with recent, recentMax, hourly, daily, weekly and monthly", {
-  recent: duration("for how long every point is kept").default(30 * 60_000),
-  recentMax: wholeNumber("how many of them are kept at most", 2, 62).default(30),
-  hourly: duration("for how long a point an hour is kept").default(24 * 3_600_000),
-  daily: duration("for how long a point a day is kept").default(10 * 86_400_000),
-  weekly: duration("for how long a point a week is kept").default(0),
-  monthly: duration("for how long a point a month is kept").default(0),
+  recent: duration("for how long every point is kept").prefault("30m").describe("How long every point is retained."),
+  recentMax: wholeNumber("how many of them are kept at most", 2, 62)
+    .default(30)
+    .describe("The maximum number of recent points."),
+  hourly: duration("for how long a point an hour is kept")
+    .prefault("24h")
+    .describe("How long one point per hour is retained."),
+  daily: duration("for how long a point a day is kept")
+    .prefault("10d")
+    .describe("How long one point per day is retained."),
+  weekly: duration("for how long a point a week is kept")
+    .prefault("0d")
+    .describe("How long one point per week is retained."),
+  monthly: duration("for how long a point a month is kept")
+    .prefault("0d")
+    .describe("How long one point per month is retained."),
 }).superRefine((schedule, context) => {
   for (const period of ["weekly", "monthly"] as const) {
     if (schedule[period] > 0 && schedule[period] < PERIOD_MS[period]) {
@@ -163,22 +160,34 @@ const timeOfDay = z
   .regex(/^([01][0-9]|2[0-3]):[0-5][0-9]$/, "a time of the day such as 03:00");
 
 const verify = object("an object such as { everyDays: 7 }", {
-  everyDays: wholeNumber("the days from one verification of a guest's points to the next", 0, 365).default(7),
-  at: timeOfDay.default("01:00"),
+  everyDays: wholeNumber("the days from one verification of a guest's points to the next", 0, 365)
+    .default(7)
+    .describe("The days between verifications; 0 disables them."),
+  at: timeOfDay.default("01:00").describe("The start time, as HH:MM."),
 });
 
 const tests = object("an object such as { everyDays: 7 }", {
-  everyDays: wholeNumber("the days from one test of a guest to the next", 0, 365).default(7),
-  at: timeOfDay.default("03:00"),
-  patienceSeconds: wholeNumber("how long a guest may take to start, in seconds", 10, 7_200).default(300),
-  proof: proof.optional(),
+  everyDays: wholeNumber("the days from one test of a guest to the next", 0, 365)
+    .default(7)
+    .describe("The days between tests of a VM; 0 disables them."),
+  at: timeOfDay.default("03:00").describe("The start time, as HH:MM."),
+  patienceSeconds: wholeNumber("how long a guest may take to start, in seconds", 10, 7_200)
+    .default(300)
+    .describe("The boot timeout."),
+  proof: proof
+    .optional()
+    .describe("The boot check: `port`, `text` or both. Default: a guest agent response or a serial login prompt."),
 });
 
 /** The default range begins above the uids that useradd and systemd give to users and containers. */
 const sandbox = object("an object such as { enabled: true }", {
-  enabled: z.boolean("true or false").default(true),
-  firstUid: wholeNumber("the first uid for QEMU", 1, 2_000_000_000).default(0x7000_0000),
-  uidsCount: wholeNumber("the number of uids for QEMU", 1, 2 ** 24).default(2 ** 24),
+  enabled: z.boolean("true or false").default(true).describe("Whether the sandbox is used."),
+  firstUid: wholeNumber("the first uid for QEMU", 1, 2_000_000_000)
+    .default(0x7000_0000)
+    .describe("The first UID of the range for QEMU processes."),
+  uidsCount: wholeNumber("the number of uids for QEMU", 1, 2 ** 24)
+    .default(2 ** 24)
+    .describe("The size of that range."),
 });
 
 /** Each copied point is one more layer to read through. */
@@ -187,21 +196,47 @@ const MINUTE_MS = 60_000;
 const copies = object("an object with endpoint, bucket, accessKeyIdPath and secretAccessKeyPath", {
   endpoint: z
     .string("the address of an S3 store, such as https://s3.example.org")
-    .regex(/^https?:\/\/[^/?#@\s]+\/?$/, "the address of an S3 store, such as https://s3.example.org"),
-  bucket: z.string("the name of a bucket").regex(/^[a-z0-9][-a-z0-9.]{1,61}[a-z0-9]$/, "the name of a bucket"),
+    .regex(/^https?:\/\/[^/?#@\s]+\/?$/, "the address of an S3 store, such as https://s3.example.org")
+    .describe("The URL of the S3 service."),
+  bucket: z
+    .string("the name of a bucket")
+    .regex(/^[a-z0-9][-a-z0-9.]{1,61}[a-z0-9]$/, "the name of a bucket")
+    .describe("A bucket that was created with Object Lock."),
   region: z
     .string("a region such as us-east-1")
     .regex(/^[-A-Za-z0-9]{1,64}$/, "a region such as us-east-1")
-    .default("us-east-1"),
-  pathStyle: z.boolean("true or false").default(true),
-  accessKeyIdPath: path("a file with the id of an access key"),
-  secretAccessKeyPath: path("a file with the secret of the access key"),
-  caPath: path("the authority's certificate (PEM)").optional(),
-  mode: z.enum(["Compliance", "Governance"], "Compliance or Governance").default("Compliance"),
-  lockedFor: duration("for how long copies are locked").default(30 * 86_400_000),
-  every: duration("how often a point is copied").default(4 * 3_600_000),
-  wholeEvery: duration("how often whole disks are copied").default(7 * 86_400_000),
-  mibPerSecond: z.number("a number of MiB").min(0.1, "0.1 or more").max(100_000, "100000 or less").optional(),
+    .default("us-east-1")
+    .describe("The S3 region."),
+  pathStyle: z
+    .boolean("true or false")
+    .default(true)
+    .describe("Put the bucket in the URL's path instead of its host name."),
+  accessKeyIdPath: path("a file with the id of an access key").describe(
+    "A file with the access key ID. It is reloaded when it changes.",
+  ),
+  secretAccessKeyPath: path("a file with the secret of the access key").describe(
+    "A file with the secret access key. It is reloaded when it changes.",
+  ),
+  caPath: path("the authority's certificate (PEM)")
+    .optional()
+    .describe("The S3 service's CA certificate file. Default: the public CAs."),
+  mode: z
+    .enum(["Compliance", "Governance"], "Compliance or Governance")
+    .default("Compliance")
+    .describe("The Object Lock mode. Only Governance lets privileged users unlock a copy early."),
+  lockedFor: duration("for how long copies are locked")
+    .prefault("30d")
+    .describe("How long a copy is locked, from the time of copying."),
+  every: duration("how often a point is copied").prefault("4h").describe("The interval between copies of each VM."),
+  wholeEvery: duration("how often whole disks are copied")
+    .prefault("7d")
+    .describe("The interval between full copies, 1 to 64 times `every`. The others are incremental."),
+  mibPerSecond: z
+    .number("a number of MiB")
+    .min(0.1, "0.1 or more")
+    .max(100_000, "100000 or less")
+    .optional()
+    .describe("The bandwidth limit. Default: unlimited."),
 }).superRefine(({ lockedFor, every, wholeEvery }, context) => {
   const refuse = (field: string, message: string): void => {
     context.addIssue({ code: "custom", path: [field], message });
@@ -218,42 +253,62 @@ const copies = object("an object with endpoint, bucket, accessKeyIdPath and secr
 
 /** The chart's schema is generated from this. Repeat each refinement in charts/twinrun/templates/validation.yaml. */
 export const vaultConfig = object("an object", {
-  listen: endpoint(7443),
-  directory: path("the directory of the recovery points"),
+  listen: endpoint(7443).describe("Where sites and operators connect, over mutual TLS."),
+  directory: path("the directory of the recovery points").describe("The directory of the recovery points."),
   // 107 characters is all that a unix socket's path may have.
   runDirectory: path("a directory for sockets")
     .max(60, "a directory for sockets, a path of up to 60 characters")
-    .default("/run/twinrun-vault"),
-  tls: tlsFiles,
+    .default("/run/twinrun-vault")
+    .describe("The directory for Unix sockets, private to the vault's user. At most 60 characters."),
+  tls: tlsFiles.describe("The vault's credentials."),
   sites: z
     .record(z.string(), site, "the sites that may send, by the names in their certificates")
-    .refine(hasPeerNames, 'must be named as in their certificates: lower-case letters, digits, "-" and "."'),
+    .refine(hasPeerNames, 'must be named as in their certificates: lower-case letters, digits, "-" and "."')
+    .describe("The sites that may send recovery points, by the names in their certificates."),
   operators: z
     .array(peerName("the name in an operator's certificate"), "a list of names")
     .max(100, "a list of up to 100 names")
-    .default([]),
-  retention: retention.prefault({}),
-  lockedFor: duration("for how long hourly and daily points are locked").optional(),
+    .default([])
+    .describe("The names of operator certificates that may read all VMs and start them elsewhere."),
+  retention: retention.prefault({}).describe("The retention policy. See docs/guides/dr/retention.md."),
+  lockedFor: duration("for how long hourly and daily points are locked")
+    .optional()
+    .describe("How long daily points are locked against deletion. Default: the daily retention, up to 10d."),
   timeZone: z
     .string(TIME_ZONE_HINT)
     .regex(TIME_ZONE_PATTERN, { error: TIME_ZONE_HINT, abort: true })
     .refine(isTimeZone, `must be ${TIME_ZONE_HINT}`)
-    .optional(),
-  encryptionKeyPath: path("the file with the key").optional(),
-  previousEncryptionKeyPath: path("the file with the previous key").optional(),
-  copies: copies.optional(),
-  tests: tests.prefault({}),
-  verify: verify.prefault({}),
-  network: network.optional(),
-  accelerator: z.enum(["kvm", "tcg"], "kvm or tcg").optional(),
-  qemu: path("QEMU").default("/usr/bin/qemu-system-x86_64"),
-  sandbox: sandbox.prefault({}),
+    .optional()
+    .describe("The IANA time zone of schedules, weeks and months. Default: the host's time zone."),
+  encryptionKeyPath: path("the file with the key")
+    .optional()
+    .describe("A file with the key that encrypts the points. Default: no encryption."),
+  previousEncryptionKeyPath: path("the file with the previous key")
+    .optional()
+    .describe("For key rotation: the old key, which the vault replaces when it starts."),
+  copies: copies.optional().describe("Immutable copies of points in S3. Default: disabled."),
+  tests: tests.prefault({}).describe("Scheduled test boots."),
+  verify: verify.prefault({}).describe("Scheduled reads of all points, to detect damage."),
+  network: network.optional().describe("The network of VMs that are started on this host."),
+  accelerator: z
+    .enum(["kvm", "tcg"], "kvm or tcg")
+    .optional()
+    .describe("The QEMU accelerator. Default: kvm if available, otherwise tcg."),
+  qemu: path("QEMU").default("/usr/bin/qemu-system-x86_64").describe("The QEMU executable."),
+  sandbox: sandbox.prefault({}).describe("Runs QEMU in a chroot as an unprivileged user, if the vault runs as root."),
   firmware: object("an object with code and variables", {
-    code: path("the code of a UEFI"),
-    variables: path("the variables that a new machine begins with"),
-  }).optional(),
-  metrics: endpoint(9443).optional(),
-  logLevel: z.enum(["debug", "info", "warn", "error", "silent"], "debug, info, warn, error or silent").default("info"),
+    code: path("the code of a UEFI").describe("The firmware code, such as /usr/share/OVMF/OVMF_CODE_4M.fd."),
+    variables: path("the variables that a new machine begins with").describe(
+      "The template of the UEFI variable store.",
+    ),
+  })
+    .optional()
+    .describe("The UEFI firmware. Default: detected."),
+  metrics: endpoint(9443).optional().describe("Where to serve metrics over mutual TLS. Default: disabled."),
+  logLevel: z
+    .enum(["debug", "info", "warn", "error", "silent"], "debug, info, warn, error or silent")
+    .default("info")
+    .describe("The minimum log level."),
 }).transform((config) => ({ ...config, lockedFor: config.lockedFor ?? defaultLockMs(config.retention) }));
 
 /** What it takes to read copies on a computer that is no vault. */

@@ -1,19 +1,4 @@
-/**
- * The configuration file of the web console in a cluster (YAML or JSON).
- *
- *   listen: { host: 0.0.0.0, port: 8443 }
- *   address: https://twinrun.example.org       # as users type it; requests for any other name are refused
- *   tls: { certPath: /etc/twinrun/tls/tls.crt, keyPath: /etc/twinrun/tls/tls.key }
- *   clusters:                                  # where users may sign in, the first is the default
- *     - { name: berlin, caPath: /etc/twinrun/cluster/ca.crt, trustsOidc: true }      # the cluster of this pod
- *     - { name: hamburg, server: https://10.0.0.1:6443, caPath: /etc/twinrun/console/hamburg.crt }
- *   oidc:                                      # optional; for the clusters that have trustsOidc
- *     { issuer: https://login.example.org, clientId: kubernetes, clientSecretPath: /etc/twinrun/oidc/clientSecret }
- *   tokenSessionMinutes: 60                    # how long a pasted token keeps a user signed in
- *   systemNamespace: twinrun
- *   image: docker.io/twinrun/twinrun:0.1.0     # for the pods of imports and exports, if a user may not see the operator's
- *   logLevel: info
- */
+/** Schema of the web console's configuration file (YAML or JSON). docs/reference/config-files.md is generated from it. */
 import { z } from "zod";
 import { parseInput } from "../../api/checked-input.ts";
 
@@ -25,37 +10,58 @@ const SCOPE_RULE = "one scope without spaces, such as groups";
 const MINUTES_RULE = "a number of minutes from 1 to 480";
 
 const oidc = z.strictObject({
-  issuer: httpsAddress("the issuer as configured on the API server, such as https://login.example.org"),
-  clientId: z.string("the id of the client").min(1, "the id of the client"),
-  /** Without it the console is a public client. */
-  clientSecretPath: filePath.optional(),
-  /** Defaults to the public CAs. */
-  caPath: filePath.optional(),
+  issuer: httpsAddress("the issuer as configured on the API server, such as https://login.example.org").describe(
+    "The issuer URL, as configured in the API server.",
+  ),
+  clientId: z
+    .string("the id of the client")
+    .min(1, "the id of the client")
+    .describe("The client whose ID tokens the API server accepts."),
+  clientSecretPath: filePath.optional().describe("A file with the client secret. Omit it for a public client."),
+  caPath: filePath.optional().describe("The provider's CA certificate file. Default: the public CAs."),
   scopes: z
     .array(z.string(SCOPE_RULE).regex(/^[!#-[\]-~]+$/, SCOPE_RULE), "a list of scopes")
-    .default(["email", "profile", "offline_access"]),
+    .default(["email", "profile", "offline_access"])
+    .describe("The scopes to request in addition to openid."),
 });
 
 const consoleFields = z.strictObject({
-  listen: z.strictObject({
-    host: z.string("a host name or address").min(1, "a host name or address"),
-    port: z.int("a TCP port").min(0, "a TCP port").max(65_535, "a TCP port"),
-  }),
-  address: httpsAddress("the address of the console without a path, such as https://twinrun.example.org").refine(
-    (text) => !URL.canParse(text) || text === new URL(text).origin,
-    "must have no path, no upper-case letters and no port 443",
-  ),
-  tls: z.strictObject({ certPath: filePath, keyPath: filePath }),
+  listen: z
+    .strictObject({
+      host: z
+        .string("a host name or address")
+        .min(1, "a host name or address")
+        .describe("The host name or IP address."),
+      port: z.int("a TCP port").min(0, "a TCP port").max(65_535, "a TCP port").describe("The TCP port."),
+    })
+    .describe("The HTTPS listen address."),
+  address: httpsAddress("the address of the console without a path, such as https://twinrun.example.org")
+    .refine(
+      (text) => !URL.canParse(text) || text === new URL(text).origin,
+      "must have no path, no upper-case letters and no port 443",
+    )
+    .describe("The console's public URL, without a path. Requests for other host names are rejected."),
+  tls: z
+    .strictObject({
+      certPath: filePath.describe("The certificate file (PEM)."),
+      keyPath: filePath.describe("The private key file (PEM)."),
+    })
+    .describe("The server certificate for that URL."),
   clusters: z
     .array(
       z.strictObject({
         name: z
           .string("a name")
-          .regex(/^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/, 'a name of at most 63 lower-case letters, digits and "-"'),
-        /** Defaults to the cluster that this pod runs in. */
-        server: httpsAddress("the address of an API server, such as https://10.0.0.1:6443").optional(),
-        caPath: filePath,
-        trustsOidc: z.boolean("true or false").default(false),
+          .regex(/^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/, 'a name of at most 63 lower-case letters, digits and "-"')
+          .describe("The display name of the cluster."),
+        server: httpsAddress("the address of an API server, such as https://10.0.0.1:6443")
+          .optional()
+          .describe("The URL of the API server. Default: the cluster of this pod."),
+        caPath: filePath.describe("The API server's CA certificate file."),
+        trustsOidc: z
+          .boolean("true or false")
+          .default(false)
+          .describe("Whether the API server accepts tokens of the `oidc` provider."),
       }),
       "a list of clusters",
     )
@@ -63,12 +69,22 @@ const consoleFields = z.strictObject({
     .refine(
       (clusters) => new Set(clusters.map(({ name }) => name)).size === clusters.length,
       "must not contain duplicate names",
-    ),
-  oidc: oidc.optional(),
-  tokenSessionMinutes: z.int(MINUTES_RULE).min(1, MINUTES_RULE).max(480, MINUTES_RULE).default(60),
-  systemNamespace: z.string("a namespace").default("twinrun"),
-  image: z.string("the name of an image").min(1, "the name of an image").optional(),
-  logLevel: z.enum(["debug", "info", "warn", "error", "silent"]).default("info"),
+    )
+    .describe("The clusters that users can sign in to. The first is the default."),
+  oidc: oidc.optional().describe("The OpenID Connect provider. Set it if, and only if, a cluster has `trustsOidc`."),
+  tokenSessionMinutes: z
+    .int(MINUTES_RULE)
+    .min(1, MINUTES_RULE)
+    .max(480, MINUTES_RULE)
+    .default(60)
+    .describe("The session lifetime after signing in with a token."),
+  systemNamespace: z.string("a namespace").default("twinrun").describe("The namespace where Twinrun is installed."),
+  image: z
+    .string("the name of an image")
+    .min(1, "the name of an image")
+    .optional()
+    .describe("The image of import and export pods, for users who cannot read which image the operator uses."),
+  logLevel: z.enum(["debug", "info", "warn", "error", "silent"]).default("info").describe("The minimum log level."),
 });
 
 /** The chart's schema is generated from this. Repeat each refinement in charts/twinrun/templates/validation.yaml. */
@@ -79,6 +95,6 @@ export const consoleConfig = consoleFields.refine(
 
 export type ConsoleConfig = z.output<typeof consoleConfig>;
 
-/** `subject` is the path of the file. Throws an InputFailure that lists every error. */
+/** `subject` is the path of the file. Throws an InputFailure that names every mistake. */
 export const parseConsoleConfig = (value: unknown, subject: string): ConsoleConfig =>
   parseInput(consoleConfig, value, subject);

@@ -92,10 +92,12 @@ spec:
                             type: string
                             minLength: 1
                             maxLength: 253
+                            description: The host name or IP address.
                           port:
                             type: integer
                             minimum: 1
                             maximum: 65535
+                            description: The TCP port.
                         required:
                           - host
                           - port
@@ -112,10 +114,12 @@ spec:
                             type: string
                             minLength: 1
                             maxLength: 253
+                            description: The host name or IP address.
                           port:
                             type: integer
                             minimum: 1
                             maximum: 65535
+                            description: The TCP port.
                         required:
                           - host
                           - port
@@ -183,11 +187,13 @@ spec:
                             minLength: 1
                             maxLength: 253
                             pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            description: The namespace of the VMI.
                           name:
                             type: string
                             minLength: 1
                             maxLength: 253
                             pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                            description: The name of the VMI.
                         required:
                           - namespace
                           - name
@@ -366,10 +372,12 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 253
+                          description: The host name or IP address.
                         port:
                           type: integer
                           minimum: 1
                           maximum: 65535
+                          description: The TCP port.
                       required:
                         - host
                         - port
@@ -495,20 +503,24 @@ spec:
                               type: integer
                               minimum: 1
                               maximum: 65536
+                              description: The number of vCPUs.
                             memoryMiB:
                               type: integer
                               minimum: 1
                               maximum: 2147483647
+                              description: The memory size.
                             firmware:
                               type: string
                               enum:
                                 - BIOS
                                 - UEFI
+                              description: The firmware type.
                             chipset:
                               type: string
                               enum:
                                 - pc
                                 - q35
+                              description: The QEMU machine type.
                             disks:
                               maxItems: 64
                               type: array
@@ -519,16 +531,19 @@ spec:
                                     type: string
                                     minLength: 1
                                     maxLength: 253
+                                    description: The ID of the disk.
                                   bus:
                                     type: string
                                     enum:
                                       - virtio
                                       - sata
                                       - scsi
+                                    description: The bus of the disk.
                                 required:
                                   - id
                                   - bus
                               x-kubernetes-list-type: atomic
+                              description: The VM's disks.
                             nics:
                               maxItems: 64
                               type: array
@@ -539,6 +554,7 @@ spec:
                                     type: string
                                     minLength: 1
                                     maxLength: 64
+                                    description: The MAC address.
                                   model:
                                     type: string
                                     enum:
@@ -546,10 +562,12 @@ spec:
                                       - e1000
                                       - e1000e
                                       - rtl8139
+                                    description: The device model.
                                 required:
                                   - mac
                                   - model
                               x-kubernetes-list-type: atomic
+                              description: The VM's network interfaces.
                           required:
                             - processors
                             - memoryMiB
@@ -568,6 +586,7 @@ spec:
                         - uid
                         - name
                         - machine
+                      description: The VM's identity and hardware.
                   required:
                     - policy
                     - vault
@@ -774,13 +793,16 @@ spec:
                               type: string
                               minLength: 1
                               maxLength: 253
+                              description: The ID of the disk.
                             syncPercent:
                               type: number
                               minimum: 0
                               maximum: 100
+                              description: The share of the disk that is in sync.
                             dirtyBytes:
                               type: integer
                               minimum: 0
+                              description: The amount of data that remains to be copied.
                           required:
                             - id
                             - syncPercent
@@ -800,9 +822,12 @@ spec:
                               minLength: 1
                               maxLength: 63
                               pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              description: The name of the link.
                             alive:
                               type: boolean
+                              description: Whether the link is up.
                             rttMs:
+                              description: The round-trip time.
                               type: number
                               minimum: 0
                             roundTrip:
@@ -812,9 +837,11 @@ spec:
                                 p50Ms:
                                   type: number
                                   minimum: 0
+                                  description: The median.
                                 p99Ms:
                                   type: number
                                   minimum: 0
+                                  description: The 99th percentile.
                               required:
                                 - p50Ms
                                 - p99Ms
@@ -841,13 +868,17 @@ spec:
                               enum:
                                 - preferred
                                 - alternate
+                              description: The role of the quorum server.
                             reachable:
                               type: boolean
+                              description: Whether the server responds.
                             latencyMs:
+                              description: The server's response time.
                               type: number
                               minimum: 0
                             inForce:
                               type: boolean
+                              description: Whether this is the active quorum server.
                           required:
                             - seat
                             - reachable
@@ -862,25 +893,31 @@ spec:
                           perSecond:
                             type: number
                             minimum: 0
+                            description: The checkpoint rate.
                           pause:
                             type: object
                             properties:
                               p50Ms:
                                 type: number
                                 minimum: 0
+                                description: The median.
                               p99Ms:
                                 type: number
                                 minimum: 0
+                                description: The 99th percentile.
                               maxMs:
                                 type: number
                                 minimum: 0
+                                description: The maximum.
                             required:
                               - p50Ms
                               - p99Ms
                               - maxMs
+                            description: How long a checkpoint pauses the VM.
                           dirtyPagesP50:
                             type: number
                             minimum: 0
+                            description: The median number of dirty pages per checkpoint.
                         required:
                           - perSecond
                           - pause
@@ -892,12 +929,15 @@ spec:
                           p50Ms:
                             type: number
                             minimum: 0
+                            description: The median.
                           p99Ms:
                             type: number
                             minimum: 0
+                            description: The 99th percentile.
                           maxMs:
                             type: number
                             minimum: 0
+                            description: The maximum.
                         required:
                           - p50Ms
                           - p99Ms
@@ -932,17 +972,21 @@ spec:
                             type: string
                             minLength: 1
                             maxLength: 253
+                            description: The user who requested the override.
                           why:
                             type: string
                             minLength: 1
                             maxLength: 1024
+                            description: The reason that the user gave.
                           at:
                             type: string
                             minLength: 1
                             maxLength: 64
+                            description: The time of the request.
                           term:
                             type: integer
                             minimum: 0
+                            description: The quorum term of the override.
                         required:
                           - who
                           - why
@@ -1007,6 +1051,7 @@ spec:
                               at:
                                 type: string
                                 format: date-time
+                                description: When the comparison was refused or aborted.
                               message:
                                 type: string
                                 minLength: 1
@@ -1229,9 +1274,11 @@ spec:
                                   - Refused
                                   - DiskReadFailed
                                   - LogFull
+                                description: The machine-readable cause.
                               message:
                                 type: string
                                 maxLength: 1024
+                                description: A human-readable explanation.
                             required:
                               - reason
                               - message
@@ -1276,11 +1323,14 @@ spec:
                               at:
                                 type: string
                                 format: date-time
+                                description: The time of the test.
                               passed:
                                 type: boolean
+                                description: Whether the test passed.
                               message:
                                 type: string
                                 maxLength: 1024
+                                description: Details of the result.
                             required:
                               - at
                               - passed
@@ -1340,11 +1390,14 @@ spec:
                                     at:
                                       type: string
                                       format: date-time
+                                      description: The time of the test.
                                     passed:
                                       type: boolean
+                                      description: Whether the test passed.
                                     message:
                                       type: string
                                       maxLength: 1024
+                                      description: Details of the result.
                                   required:
                                     - at
                                     - passed

@@ -1,0 +1,215 @@
+# The source of docs/reference/annotations.md. Each key under twinrun.dev/ has the format of its value and a description.
+
+Node annotations:
+  introduction: Cluster administrators set these on Nodes.
+  keys:
+    replication-links:
+      - NAME=ADDRESS,...
+      - >-
+        The node's replication links. The first is preferred. See docs/guides/replication-network.md. Default: the
+        node's InternalIP.
+    replication-mib-per-second:
+      - NUMBER
+      - >-
+        The total bandwidth of the node's replication links. VMs that exceed their share are throttled. Default: the
+        highest measured rate, without throttling.
+    uplinks:
+      - INTERFACE,...
+      - >-
+        The interfaces over which clients reach the VMs. While one is down, VMs switch over to their other node.
+        Default: the chart value `agent.uplinks`.
+    ignore-hardware:
+      - COMPONENT,...
+      - Components whose faults are not reported and move no VM, such as `disk/sdc`, or `fan` for all fans.
+    maintenance:
+      - TEXT
+      - >-
+        Puts the node in maintenance, so that the operator moves VMs off it. The value is a reason. The `maintenance`
+        command writes JSON with the user, time and reason, and also cordons the node.
+
+ProtectedVM requests:
+  introduction: >-
+    Set one of these annotations on a ProtectedVM to request an action. The operator removes it when the action is done
+    or refused, and records the result in an event.
+  keys:
+    switchover-to:
+      - NODE
+      - Switches the VM over to this node.
+    failover-from:
+      - NODE
+      - Kills QEMU on this node, so that the VM fails over to the standby.
+    start:
+      - "true"
+      - Boots a VM that has shut itself down.
+    force-owner:
+      - JSON
+      - >-
+        Makes a node the VM's owner against the quorum, at the risk of split brain. Set it with `failover
+        --force-owner`.
+    clear-faults:
+      - TEXT
+      - Returns isolated components to service. The value is `all`, `COMPONENT`, `NODE` or `NODE/COMPONENT`.
+
+ProtectedVM annotations:
+  introduction: Users set these on a ProtectedVM, directly or through a command.
+  keys:
+    allow-restart:
+      - "true"
+      - Allows one restart of a running VM in order to protect it.
+    allow-network-loss:
+      - "true"
+      - Accepts that a network of the VM does not follow it to the other node.
+    try-again:
+      - TIMESTAMP
+      - Retries live protection after a refusal. Use the value of `status.liveProtection.since`.
+    full-resync:
+      - TEXT
+      - Each new value requests a full resync. The VM keeps running, but is unprotected until the resync is complete.
+    verify:
+      - TEXT
+      - Each new value requests a comparison of the standby with the primary. The result is in `status.verification`.
+    discard-disks:
+      - "true"
+      - >-
+        Lets a deletion proceed although the remaining claims lack the VM's latest writes. Those writes are lost. If a
+        copy into the claims was in progress, their earlier content is lost too.
+    overwrite-virtual-machine:
+      - UID
+      - Lets the VirtualMachine with this UID replace a deleted, adopted one. Its disks are overwritten.
+    return:
+      - TEXT
+      - >-
+        `true` requests the failback of a recovered VM, and removing it requests cancellation. `abandon` declares that
+        the vault is lost and that the VM does not run at its original site.
+    recovery-asked-by:
+      - USER
+      - >-
+        The user who requests a site failover or failback, for the vault's records. It must be your own user name. The
+        operator removes it once the vault has it.
+
+Other objects:
+  introduction: Cluster administrators set these.
+  keys:
+    may-recover:
+      - SITE:NAMESPACE,...
+      - >-
+        Namespace annotation. The sources whose VMs may be recovered into this namespace. Either part may be `*`, and an
+        entry without a site applies to all sites.
+    rotate-authority:
+      - TEXT
+      - Annotation of a CA Secret. Any value starts a CA rotation. See docs/guides/ca-rotation.md.
+    restored:
+      - TEXT
+      - >-
+        VirtualMachine label. Marks an object from a backup, so that admission allows its creation by a user who may
+        create GuestPairs. See docs/guides/backup-restore.md.
+
+Managed labels:
+  introduction: Twinrun sets these labels. You can select by them, but do not change them.
+  keys:
+    guest:
+      - NAME
+      - On every object created for a VM, and also an annotation of its VMIs. The VM's internal name.
+    endpoint:
+      - NAME
+      - On the launcher pod of a VM that was created from a template. Services select the primary by it.
+    hook:
+      - plugin
+      - On a VMI that gets its hook through KubeVirt's Plugin API.
+    changing:
+      - TEXT
+      - On a VirtualMachine whose protection is suspended for a hardware change.
+    recovery-test:
+      - TEXT
+      - On the pod of a recovery test. The NetworkPolicy that isolates the test selects it.
+    smoke-test:
+      - "true"
+      - On the temporary ProtectedVM of `doctor --smoke-test`.
+    vault-site:
+      - SITE
+      - On the Secret with a site's credentials for the vault.
+    etcd-member:
+      - NUMBER
+      - On the workload and pod of an etcd member. The member's index.
+
+Managed annotations:
+  introduction: Twinrun stores its own state in these annotations. Do not change them.
+  keys:
+    id:
+      - NAMESPACE/NAME/ID
+      - On a ProtectedVM. Identifies an object that was restored before its GuestPair.
+    last-override:
+      - JSON
+      - On a ProtectedVM. The last quorum override that was carried out.
+    notes:
+      - JSON
+      - On a GuestPair. The operator's state between reconciliations.
+    mac-addresses:
+      - TEXT
+      - On a GuestPair. The VM's MAC addresses on Multus networks.
+    settled-for:
+      - TEXT
+      - On a GuestPair. The node maintenance for which this VM needs no further move.
+    original:
+      - JSON
+      - On an adopted VirtualMachine. The merge patch that undoes the adoption.
+    held-at:
+      - TIMESTAMP
+      - On a VirtualMachine before its adoption. From this time, only the operator starts it.
+    halted:
+      - TEXT
+      - On a VirtualMachine that is stopped before it is released from protection.
+    change:
+      - JSON
+      - On a VirtualMachine. The hardware change that is in progress.
+    protected-vm:
+      - NAMESPACE/NAME
+      - On a VMI. Its ProtectedVM.
+    started-as:
+      - TEXT
+      - On a VMI. Determines whether QEMU boots the VM or waits for its state.
+    running-machine:
+      - TEXT
+      - On a VMI. The virtual hardware of the running VM, which this VMI must match.
+    tsc-frequency:
+      - NUMBER
+      - On a VMI. The TSC frequency of the running VM in Hz, which overrides KubeVirt's value.
+    standby:
+      - "true"
+      - On a launcher pod that was observed as a paused standby.
+    withheld-labels:
+      - KEY=VALUE,...
+      - On a launcher pod. The labels that were removed to take it out of Services.
+    fetched:
+      - TEXT
+      - On a DataVolume that is downloaded instead of created empty.
+    import-of:
+      - TEXT
+      - On a claim. The image that it was created for, so that no other import overwrites it.
+    imported:
+      - TEXT
+      - On a claim. Set to the same value when the import is complete.
+    volume:
+      - NAME
+      - On an import or export pod. The claim that it mounts.
+    recovered-from:
+      - TEXT
+      - On recovered claims and VirtualMachines. The source VM, the recovery point and the ProtectedVM.
+    issued-for:
+      - TEXT
+      - On a certificate Secret. The identity that the certificate was issued for.
+    signing-since:
+      - TIMESTAMP
+      - On a CA Secret. When the current CA began to sign.
+    quorum-record:
+      - JSON
+      - On a Lease. A VM's quorum record, with `quorum.store=lease`.
+    user:
+      - USER
+      - On a Lease. The user who has a VM's VNC or serial console open.
+    recipe:
+      - HASH
+      - On a prober pod. The hash of its immutable settings.
+    configuration:
+      - HASH
+      - On a web console pod. The hash of its configuration, so that a change replaces the pod.

@@ -1,0 +1,127 @@
+/** Reference page of all commands and flags. */
+import { AGENT_PROGRAM } from "../../src/agent/agent-flags.ts";
+import { HOOK_PROGRAM } from "../../src/cluster/hook/hook-flags.ts";
+import { PREFLIGHT_PROGRAM } from "../../src/cluster/preflight-flags.ts";
+import type { FlagSpec, ProgramSpec } from "../../src/lib/flag-table.ts";
+import { formatFlagHelp, formatSynopsis } from "../../src/lib/usage-text.ts";
+import { PROBER_PROGRAM } from "../../src/monitoring/prober/prober-flags.ts";
+import { WATCHDOG_PROGRAM } from "../../src/monitoring/watchdog/watchdog-command.ts";
+import { OPERATOR_PROGRAM } from "../../src/operator/operator-flags.ts";
+import { PKI_PROGRAM } from "../../src/platform/net/pki-flags.ts";
+import { VAULT_PROGRAM } from "../../src/recovery/vault/cli/vault-command.ts";
+import { QUORUM_PROGRAM } from "../../src/replication/quorum/quorum-flags.ts";
+import { VOLUME_PROGRAM } from "../../src/transfer/volume/volume-flags.ts";
+import { EXIT_STATUSES } from "../../src/ui/cli/shell/cli-failure.ts";
+import {
+  COMMAND_NAMES,
+  type CommandName,
+  COMMANDS,
+  COMMON_FLAGS,
+  FLAGS,
+} from "../../src/ui/cli/shell/command-table.ts";
+import { describeFlag } from "../../src/ui/cli/shell/help.ts";
+import { CONSOLE_PROGRAM } from "../../src/ui/console/console-flags.ts";
+import {
+  code,
+  formatEntries,
+  formatPage,
+  formatParagraph,
+  formatTable,
+  type ReferenceEntry,
+  toSentence,
+} from "./markdown.ts";
+
+const INTRODUCTION =
+  "Every program prints its usage with --help. A `DURATION` is a value such as 500ms, 1m30s, 2h or 7d; a number without a " +
+  "unit means seconds. A dash means that a flag is unset by default.";
+
+const HOST_PROGRAMS = [AGENT_PROGRAM, QUORUM_PROGRAM, PKI_PROGRAM, VAULT_PROGRAM, WATCHDOG_PROGRAM];
+const POD_PROGRAMS = [
+  OPERATOR_PROGRAM,
+  PROBER_PROGRAM,
+  CONSOLE_PROGRAM,
+  HOOK_PROGRAM,
+  PREFLIGHT_PROGRAM,
+  VOLUME_PROGRAM,
+];
+
+const formatBlock = (language: string, lines: readonly string[]): string =>
+  lines.length === 0 ? "" : ["```" + language, ...lines, "```"].join("\n");
+
+function toEntry(name: string, { value, short, default: given, required, help }: FlagSpec): ReferenceEntry {
+  const placeholder = typeof value === "object" ? value.placeholder : value;
+  const unset = required === true ? "required" : undefined;
+  return {
+    name: `${short === undefined ? "" : `-${short}, `}--${name}`,
+    type: placeholder?.split("|").map(code).join(", ") ?? "switch",
+    default: given === undefined ? unset : code(given),
+    description: toSentence(help),
+  };
+}
+
+function formatPluginCommand(name: CommandName): readonly string[] {
+  const { says, takes, alias, details, flags, examples, outputs, waits } = COMMANDS[name];
+  const defaults: Readonly<Record<string, string | undefined>> = {
+    output: code(outputs?.[0] ?? ""),
+    wait: waits?.isDefault === true ? "on" : "off",
+    browser: "on",
+  };
+  const entries = flags.map((flag) => ({
+    ...toEntry(flag, { ...FLAGS[flag], help: describeFlag(name, flag) }),
+    default: defaults[flag],
+  }));
+  return [
+    `### ${name}`,
+    formatParagraph(toSentence(says) + (alias === undefined ? "" : ` Alias: ${code(alias)}.`)),
+    formatBlock(
+      "text",
+      takes.split(" | ").map((form) => `kubectl twinrun ${name} ${form}`.trim()),
+    ),
+    ...details.map(formatParagraph),
+    formatEntries("Flag", entries),
+    formatBlock(
+      "sh",
+      examples.map((example) => `kubectl twinrun ${example.line}  # ${example.says}`),
+    ),
+  ];
+}
+
+function formatProgram(program: ProgramSpec): readonly string[] {
+  const commands = Object.entries(program.commands ?? {}).map(([name, { help, alias }]) => [
+    code(formatSynopsis(program, name).slice(program.name.length + 1)),
+    toSentence(help) + (alias === undefined ? "" : ` Alias: ${code(alias)}.`),
+  ]);
+  const entries = Object.entries(program.flags).map(([name, flag]) =>
+    toEntry(name, { ...flag, help: formatFlagHelp(program, name, flag) }),
+  );
+  return [
+    `### ${program.name.replace(/^node .*\/(\w+)[.]ts$/, "$1 process")}`,
+    formatParagraph(program.summary),
+    formatBlock("text", [commands.length === 0 ? formatSynopsis(program) : `${program.name} COMMAND`]),
+    commands.length === 0 ? "" : formatTable(["Command", "Description"], commands),
+    formatEntries("Flag", entries),
+  ];
+}
+
+export function generateCliPage(): string {
+  const commands = COMMAND_NAMES.map((name) => [`[${name}](#${name})`, toSentence(COMMANDS[name].says)]);
+  const commonFlags = COMMON_FLAGS.map((name) => toEntry(name, FLAGS[name]));
+  const statuses = Object.values(EXIT_STATUSES).map(({ status, means }) => [`${status}`, toSentence(means)]);
+  return formatPage("Command reference", "the flag tables of the programs", INTRODUCTION, [
+    "## kubectl twinrun",
+    formatTable(["Command", "Description"], commands),
+    "### Global flags",
+    formatEntries("Flag", commonFlags),
+    "### Exit status",
+    formatTable(["Status", "Meaning"], [["0", "Success."], ...statuses]),
+    ...COMMAND_NAMES.flatMap(formatPluginCommand),
+    "## Host programs",
+    formatParagraph(
+      "These programs also run outside Kubernetes. A usage error exits with status 2. See also docs/reference/config-files.md.",
+    ),
+    ...HOST_PROGRAMS.flatMap(formatProgram),
+    "## Internal programs",
+    "Twinrun starts these programs in pods and sets their flags. The agent's child processes take no flags.",
+    ...POD_PROGRAMS.flatMap(formatProgram),
+  ]);
+}
