@@ -31,7 +31,7 @@ const peers = [
 /** Modules that a program must not load, directly or transitively. */
 const neverLoads = {
   // These would add memory use and startup time for every guest.
-  "src/main/(engine|courier)": "node_modules/zod/|^src/platform/kube/",
+  "src/main/(engine|courier)": "node_modules/(zod|pako|@noble/hashes)/|^src/platform/kube/",
   // The prober runs in tenant namespaces and does not use the Kubernetes API.
   "src/main/prober": "node_modules/koffi/|^src/platform/kube/",
   "src/main/(agent|operator|quorum|console|hook|watchdog)": "node_modules/koffi/",
@@ -59,10 +59,10 @@ export default {
     },
     {
       name: "pure-folders-do-no-io",
-      comment: "lib, and every api and core, are pure: no Node modules, no packages except zod in api.",
+      comment: "lib, and every api and core, are pure: no Node modules, no packages except pako, @noble/hashes, and zod in api.",
       severity: "error",
       from: { path: pure, pathNot: test },
-      to: { dependencyTypes: ["core", "npm"], pathNot: "node_modules/zod/" },
+      to: { dependencyTypes: ["core", "npm"], pathNot: "node_modules/(zod|pako|@noble/hashes)/" },
     },
     {
       name: "zod-only-at-the-border",

@@ -1,6 +1,5 @@
 /** Names that are made from a ProtectedVM and stay the same for ever, whoever works them out. */
-import { sha1 } from "../lib/sha1.ts";
-import { sha256 } from "../lib/sha256.ts";
+import { sha1, sha256 } from "../lib/sha.ts";
 
 const NAME_LENGTH_MAX = 63;
 

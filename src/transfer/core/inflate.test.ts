@@ -1,5 +1,5 @@
 import { expect, test } from "@jest/globals";
-import { constants, deflateRawSync, deflateSync, inflateRawSync } from "node:zlib";
+import { constants, deflateRawSync, deflateSync, gzipSync, inflateRawSync } from "node:zlib";
 import { failureWith } from "../../../test/fixtures/messages.ts";
 import { ImageFailure } from "./image-failure.ts";
 import { inflate, inflateZlib } from "./inflate.ts";
@@ -17,10 +17,7 @@ test.each([
   const packed = deflateRawSync(text, options);
   for (const after of [0, 300]) {
     const target = Buffer.alloc(text.length);
-    expect(inflate(Buffer.concat([packed, noise(after, 256)]), target)).toEqual({
-      bytes: text.length,
-      packedBytes: packed.length,
-    });
+    expect(inflate(Buffer.concat([packed, noise(after, 256)]), target)).toBe(text.length);
     expect(target.equals(text)).toBe(true);
   }
   expect(() => inflate(packed, new Uint8Array(text.length - 1))).toThrow(ImageFailure);
@@ -34,6 +31,14 @@ test("the checksum of zlib is verified", () => {
   expect(() => inflateZlib(packed, new Uint8Array(text.length))).toThrow(failureWith("Damaged/BadCompression"));
 });
 
+test("a zlib stream may be followed by padding, but must be complete and not gzip", () => {
+  const [packed, target] = [deflateSync(text), new Uint8Array(text.length)];
+  expect(inflateZlib(Buffer.concat([packed, Buffer.alloc(300, 0x78)]), target)).toBe(text.length);
+  for (const invalid of [packed.subarray(0, -1), Buffer.alloc(0), gzipSync(text)]) {
+    expect(() => inflateZlib(invalid, target)).toThrow(ImageFailure);
+  }
+});
+
 test("with any bit turned, it is refused as damaged or gives what zlib gives", () => {
   const good = deflateRawSync(noise(600, 5));
   for (let bit = 0; bit < good.length * 8; bit += 1) {
@@ -41,7 +46,7 @@ test("with any bit turned, it is refused as damaged or gives what zlib gives", (
     packed.writeUInt8(packed.readUInt8(bit >> 3) ^ (1 << (bit & 7)), bit >> 3);
     const target = Buffer.alloc(100_000);
     const [ours, theirs] = [
-      attempt(() => target.subarray(0, inflate(packed, target).bytes)),
+      attempt(() => target.subarray(0, inflate(packed, target))),
       attempt(() => inflateRawSync(packed)),
     ];
     expect(

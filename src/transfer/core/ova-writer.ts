@@ -1,5 +1,5 @@
 /** An OVA: an OVF descriptor, a manifest and a stream-optimised VMDK a disk, in a tar. */
-import { sha256 } from "../../lib/sha256.ts";
+import { sha256 } from "../../lib/sha.ts";
 import { encodeOvf, type OvfSpec } from "./ovf-writer.ts";
 import { TAR_BLOCK_BYTES } from "./tar-index.ts";
 import { encodeTarHeader, padTar } from "./tar-writer.ts";

@@ -93,7 +93,7 @@ function parseCompressed(entry: bigint, at: number, { clusterBytes, virtualBytes
     stored: { at: fileAt, bytes: sectors * SECTOR_BYTES - (fileAt % SECTOR_BYTES) },
     unpack: (stored) => {
       const content = new Uint8Array(clusterBytes);
-      return content.subarray(0, inflate(stored, content).bytes);
+      return content.subarray(0, inflate(stored, content));
     },
   };
 }

@@ -1,4 +1,5 @@
 /** Where the files of an import are: on the disk of the command line's computer, or among those that a user gave to a page. */
+import { type RunningHash } from "../../lib/sha.ts";
 import { type Digest } from "../core/ova-manifest.ts";
 
 /** Where an image is: a file, or a part of one (a disk within an OVA). */
@@ -11,8 +12,6 @@ export type FoundFile = {
   readonly bytes: number;
   readonly modifiedMs: number;
 };
-
-export type RunningHash = { update(part: Uint8Array): unknown; digest(form: "hex"): string };
 
 export type FileSource = {
   /** Throws an ImageFailure for what is no file. */

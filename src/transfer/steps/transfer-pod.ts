@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { readObjects, readPath, readText } from "../../lib/json-merge.ts";
-import { sha256 } from "../../lib/sha256.ts";
+import { sha256 } from "../../lib/sha.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";
 import { hasKubeCode, KubeFailure } from "../../platform/kube/kube-failure.ts";
 import { type PodStream } from "../../platform/kube/pod-stream.ts";

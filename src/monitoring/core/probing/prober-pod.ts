@@ -9,7 +9,7 @@ import { type ObjectMeta, type OwnerReference } from "../../../api/object-meta.t
 import { PROBER_PORT } from "../../api/prober-protocol.ts";
 import { type ProberSettings } from "../../api/prober-settings.ts";
 import { type Json } from "../../../lib/json-merge.ts";
-import { sha256 } from "../../../lib/sha256.ts";
+import { sha256 } from "../../../lib/sha.ts";
 import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type ProbedGuest } from "./probed-guest.ts";
 

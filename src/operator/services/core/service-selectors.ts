@@ -5,7 +5,7 @@
  */
 import { type ObjectMeta, type OwnerReference } from "../../../api/object-meta.ts";
 import { CREATED_BY_LABEL, GUEST_LABEL, OUTDATED_LABEL } from "../../../api/vmi-contract.ts";
-import { sha1 } from "../../../lib/sha1.ts";
+import { sha1 } from "../../../lib/sha.ts";
 
 export type LabelSet = Readonly<Record<string, string>>;
 

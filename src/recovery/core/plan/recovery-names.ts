@@ -1,6 +1,6 @@
 /** The objects of a recovery, by names that every operator works out again. */
 import { type RecoveryStatus } from "../../../api/protected-vm.ts";
-import { sha256 } from "../../../lib/sha256.ts";
+import { sha256 } from "../../../lib/sha.ts";
 import { type ClusterObject, type ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type GuestIdentity } from "../../../cluster/core/guest/twin-template.ts";
 import { nameDisks } from "./recovered-machine.ts";

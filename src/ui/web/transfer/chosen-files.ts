@@ -5,7 +5,7 @@ import { explainFailure, type ImageSource, type Looking, searchImages } from "..
 import { ImageFailure } from "../../../transfer/core/image-failure.ts";
 import { hasBytes, ISO_SIGNATURE } from "../../../transfer/core/raw-disk.ts";
 import { present } from "../../../lib/assert.ts";
-import { RunningSha } from "../../../lib/running-sha.ts";
+import { startHash } from "../../../lib/sha.ts";
 
 export type ChosenImages = ImageSource & {
   readonly files: FileSource;
@@ -58,6 +58,6 @@ function openChosen(chosen: readonly File[]): FileSource {
         });
       }
     },
-    startHash: (algorithm) => new RunningSha(algorithm),
+    startHash,
   };
 }

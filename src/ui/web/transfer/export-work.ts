@@ -4,7 +4,7 @@ import { assembleImage, encodePiece, joinBlobs } from "../../../transfer/files/i
 import { type ImageFormat } from "../../../transfer/core/image-header.ts";
 import { listOvaParts, type OvaDisk } from "../../../transfer/core/ova-writer.ts";
 import { present } from "../../../lib/assert.ts";
-import { RunningSha } from "../../../lib/running-sha.ts";
+import { startHash } from "../../../lib/sha.ts";
 import { answerHashes, hashBlock, hashZeros } from "./block-hashes.ts";
 import { BrowserStore, workAlone } from "./browser-store.ts";
 import { TransferRun } from "./transfer-run.ts";
@@ -68,7 +68,7 @@ async function answerFromStore(
 
 /** Computes the SHA-256 of a disk's file for the manifest of an OVA. */
 async function sumUp(run: ExportRun, disk: string, content: Blob, signal: AbortSignal): Promise<string> {
-  const sha = new RunningSha("sha256");
+  const sha = startHash("sha256");
   for (let at = 0; at < content.size; at += PART_BYTES) {
     signal.throwIfAborted();
     run.change({
@@ -77,5 +77,5 @@ async function sumUp(run: ExportRun, disk: string, content: Blob, signal: AbortS
     });
     sha.update(new Uint8Array(await content.slice(at, at + PART_BYTES).arrayBuffer()));
   }
-  return sha.digest();
+  return sha.digest("hex");
 }
