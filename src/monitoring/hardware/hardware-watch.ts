@@ -4,10 +4,11 @@
  * A read of /sys may never return, and cannot be cancelled: it keeps one of the four threads that Node has for files and names. So a
  * source that hangs is not asked again until it has answered, and while two hang, nothing is asked.
  */
-import { mkdir, rename, writeFile } from "node:fs/promises";
+import { mkdir } from "node:fs/promises";
 import { dirname } from "node:path";
 import { type HardwareFault } from "../../api/hardware-fault.ts";
 import { sayHardwareFault } from "../../cluster/core/faults/hardware-faults.ts";
+import { replaceFile } from "../../platform/linux/atomic-file.ts";
 import {
   type HardwareState,
   isFailingDisk,
@@ -202,8 +203,7 @@ export class HardwareWatch {
     this.#keptText = text;
     try {
       await mkdir(dirname(statePath), { recursive: true, mode: 0o700 });
-      await writeFile(`${statePath}.new`, text, { mode: 0o600 });
-      await rename(`${statePath}.new`, statePath);
+      await replaceFile(statePath, text);
     } catch (error) {
       log.warn({ error, path: statePath }, "what is known of the hardware cannot be kept for the next agent");
     }

@@ -2,9 +2,10 @@
  * What the watchdog knows, for the next process and for the verbs: a JSON file and a copy, each written whole, and on the disk
  * before anything is said. Without it a watchdog that was restarted would forget what is open, and nobody would be told of its end.
  */
-import { existsSync, mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, renameSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { z } from "zod";
+import { replaceFileSync } from "../../platform/linux/atomic-file.ts";
 import { type Notified } from "./core/notices.ts";
 import { type WatchState } from "./core/watch-state.ts";
 import { messageOf } from "../../lib/failure.ts";
@@ -42,8 +43,7 @@ export function writeWatchFile(directory: string, record: WatchRecord): void {
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   const text = `${JSON.stringify(record)}\n`;
   for (const path of FILES.map((file) => join(directory, file))) {
-    writeFileSync(`${path}.new`, text, { mode: 0o600, flush: true });
-    renameSync(`${path}.new`, path);
+    replaceFileSync(path, text, { flush: true });
   }
 }
 

@@ -2,14 +2,13 @@
  * Small files that survive the agent: written whole or not at all (a temporary file, then a rename). They are not
  * flushed to a disk: what they speak of dies with the host, and a record of an earlier boot counts for nothing.
  */
-import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { dirname } from "node:path";
 import { type Log } from "../telemetry/log.ts";
+import { replaceFileSync } from "./atomic-file.ts";
 
 export function writeStateFile(path: string, value: unknown): void {
-  const temporary = `${path}.${process.pid}.new`;
-  writeFileSync(temporary, `${JSON.stringify(value)}\n`, { mode: 0o600 });
-  renameSync(temporary, path);
+  replaceFileSync(path, `${JSON.stringify(value)}\n`, { suffix: `.${process.pid}.new` });
 }
 
 /**

@@ -8,10 +8,7 @@
  * current one is kept, for one of them may be reading it.
  */
 import {
-  closeSync,
-  fsyncSync,
   mkdirSync,
-  openSync,
   readdirSync,
   readFileSync,
   readlinkSync,
@@ -22,6 +19,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { type TlsFiles } from "../../lib/endpoint.ts";
+import { syncPathSync } from "../linux/atomic-file.ts";
 
 export type StoredCertificate = { readonly certPem: string; readonly keyPem: string; readonly caPem: string };
 
@@ -70,12 +68,12 @@ export class CertificateDirectory {
         flush: true,
       });
     }
-    sync(directory);
+    syncPathSync(directory);
     const link = join(this.path, "next");
     rmSync(link, { force: true });
     symlinkSync(name, link);
     renameSync(link, join(this.path, "current"));
-    sync(this.path);
+    syncPathSync(this.path);
     for (const old of this.#listGenerations().filter((other) => other !== name && other !== before)) {
       rmSync(join(this.path, old), { recursive: true, force: true });
     }
@@ -91,14 +89,5 @@ export class CertificateDirectory {
 
   #listGenerations(): string[] {
     return readdirSync(this.path).filter((name) => generation.test(name));
-  }
-}
-
-function sync(directory: string): void {
-  const handle = openSync(directory, "r");
-  try {
-    fsyncSync(handle);
-  } finally {
-    closeSync(handle);
   }
 }

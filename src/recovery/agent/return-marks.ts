@@ -4,9 +4,10 @@
  * The mark outlives the host's power and the guest's recovery order, so the order cannot say where it is. It lies beside a disk that
  * is a file, and otherwise in a directory of the node. Nothing here is synchronous, because the storage of a disk may hang.
  */
-import { mkdir, open, readFile, rm, stat, writeFile } from "node:fs/promises";
+import { mkdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { messageOf } from "../../lib/failure.ts";
+import { syncPath } from "../../platform/linux/atomic-file.ts";
 import { type GuestAssignment } from "../../replication/core/assignment.ts";
 import { RETURN_MARK } from "../core/wire/return-mark.ts";
 
@@ -35,7 +36,7 @@ export class ReturnMarks {
         await mkdir(dirname(path), { recursive: true, mode: 0o700 });
         await writeFile(path, RETURN_MARK.whole, { mode: 0o600, flush: true });
       }
-      await syncDirectoryOf(path);
+      await syncPath(dirname(path));
       return path;
     } catch (cause) {
       const says = `the guest's disks cannot come back, because ${path} cannot be written (${messageOf(cause)})`;
@@ -62,7 +63,7 @@ export class ReturnMarks {
   async remove(marked: MarkedGuest): Promise<void> {
     for (let mark = await this.find(marked); mark !== undefined; mark = await this.find(marked)) {
       await rm(mark.path, { force: true });
-      await syncDirectoryOf(mark.path);
+      await syncPath(dirname(mark.path));
     }
   }
 
@@ -78,12 +79,3 @@ export class ReturnMarks {
 
 const listPaths = (disks: MarkedGuest["disks"]): readonly string[] =>
   disks.flatMap((disk) => ("path" in disk ? [disk.path] : []));
-
-async function syncDirectoryOf(path: string): Promise<void> {
-  const directory = await open(dirname(path), "r");
-  try {
-    await directory.sync();
-  } finally {
-    await directory.close();
-  }
-}

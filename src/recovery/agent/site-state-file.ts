@@ -2,8 +2,9 @@
  * What the vault has said last of where a guest runs, on the disk for its recovery points: a host that comes up without a line to
  * the vault lets a guest stand still that is known to run elsewhere. Only a vault that knows of that start, or a person, ends this.
  */
-import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { replaceFileSync, syncPathSync } from "../../platform/linux/atomic-file.ts";
 import { type Whereabouts, type RecoveryOrder } from "../../replication/core/journal/recovery-order.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 
@@ -22,14 +23,8 @@ export function keepOtherSite(place: Place, site: Whereabouts | null, log: Log):
     }
     const kept: Kept = { version: 1, uid: place.order.guest.uid, site };
     mkdirSync(place.order.directory, { recursive: true, mode: 0o700 });
-    writeFileSync(`${path}.new`, JSON.stringify(kept), { mode: 0o600, flush: true });
-    renameSync(`${path}.new`, path);
-    const directory = openSync(place.order.directory, "r");
-    try {
-      fsyncSync(directory);
-    } finally {
-      closeSync(directory);
-    }
+    replaceFileSync(path, JSON.stringify(kept), { flush: true });
+    syncPathSync(place.order.directory);
   } catch (error) {
     const says = "after a loss of power this host would not know that the guest runs elsewhere: make room there";
     log.error({ error, path }, says);

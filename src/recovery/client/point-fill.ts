@@ -4,12 +4,13 @@
  * Until it is whole the file is called `FILE.part`, and `FILE.position` says how far it is: a pod that is started anew goes on
  * there. Zeros are not written, so holes stay holes.
  */
-import { open, readFile, rename, rm, stat, statfs, writeFile } from "node:fs/promises";
+import { readFile, rename, rm, stat, statfs } from "node:fs/promises";
 import { dirname } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { zstdDecompress } from "node:zlib";
 import { Failure } from "../../lib/failure.ts";
+import { replaceFile, syncPath } from "../../platform/linux/atomic-file.ts";
 import { type DiskFrame, type PointPart, type VaultReader, VaultReadFailure } from "./vault-reader.ts";
 import { RawVolume } from "../../platform/linux/raw-volume.ts";
 
@@ -58,7 +59,7 @@ export async function fillFromPoint(filling: PointFilling): Promise<void> {
   if (from === 0) {
     // In this order: a position that stays would vouch for the file that is begun now.
     await rm(position.path, { force: true });
-    await syncFolder(path);
+    await syncPath(dirname(path));
     await rm(`${path}.part`, { force: true });
   }
   await assertRoom(path, disk.bytes, from);
@@ -71,13 +72,7 @@ export async function fillFromPoint(filling: PointFilling): Promise<void> {
   }
   await rename(`${path}.part`, path);
   await rm(position.path, { force: true });
-  await syncFolder(path);
-}
-
-/** Syncs the folder of a file, so that its list of files survives a loss of power. */
-async function syncFolder(path: string): Promise<void> {
-  const folder = await open(dirname(path), "r");
-  await folder.sync().finally(() => folder.close());
+  await syncPath(dirname(path));
 }
 
 /** A disk that would not fit in the end is refused at once. */
@@ -189,9 +184,8 @@ class Position {
   }
 
   async write(filledBytes: number): Promise<void> {
-    const next = `${this.path}.new`;
-    await writeFile(next, JSON.stringify({ ...(JSON.parse(this.#say()) as object), filledBytes }), { flush: true });
-    await rename(next, this.path);
+    const text = JSON.stringify({ ...(JSON.parse(this.#say()) as object), filledBytes });
+    await replaceFile(this.path, text, { mode: 0o666, flush: true });
   }
 
   #say(): string {

@@ -7,8 +7,9 @@
  * A guest that moves there in order starts there from its last point, which shows what the disks held when it stood still. No side
  * here may take it over any more by then: the pair is given up, and the quorum has let the side that ran the guest go on alone.
  */
-import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { replaceFileSync } from "../../platform/linux/atomic-file.ts";
 import { type AgentMessage } from "../core/assignment.ts";
 import { type QuorumRequest } from "../core/quorum-record.ts";
 import { OTHER_SITE_FILE } from "../core/journal/other-site-file.ts";
@@ -160,8 +161,7 @@ export class OtherSite {
       if (this.#start === undefined) {
         rmSync(this.#path, { force: true });
       } else {
-        writeFileSync(`${this.#path}.new`, JSON.stringify(this.#start), { mode: 0o600 });
-        renameSync(`${this.#path}.new`, this.#path);
+        replaceFileSync(this.#path, JSON.stringify(this.#start));
       }
     } catch (error) {
       this.#options.log.error({ error }, "the next engine will not know whether the guest runs at another site");

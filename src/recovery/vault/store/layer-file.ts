@@ -13,8 +13,8 @@ import { execFile } from "node:child_process";
 import { open, readFile, rename } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { syncPath } from "../../../platform/linux/atomic-file.ts";
 import { type DiskPart, joinParts, splitParts } from "./disk-parts.ts";
-import { syncPath } from "./durable-files.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 
 export type LayerHeader = { readonly bytes: number; readonly backing: string | null };

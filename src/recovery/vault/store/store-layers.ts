@@ -2,10 +2,11 @@
 import { readdir, stat } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { assert, present } from "../../../lib/assert.ts";
+import { syncPath } from "../../../platform/linux/atomic-file.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { QmpFailure } from "../../../platform/qemu/qmp-failure.ts";
 import { ChainMap, TableCache } from "./chain-map.ts";
-import { ignoreMissing, removeDurably, syncPath } from "./durable-files.ts";
+import { ignoreMissing, removeDurably } from "./durable-files.ts";
 import { type ArrangedLayers, type LayerDrop, type LayerMerge, planMerge } from "./layer-chains.ts";
 import { layerFile, LayerMaker, markVolatile, nameBacking, parseLayerFile, readLayerHeader } from "./layer-file.ts";
 import { LayerMerger, type MergeControl } from "./layer-merger.ts";

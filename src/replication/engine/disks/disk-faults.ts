@@ -5,8 +5,9 @@
  *
  * The faults are kept as disk-faults.json in the guest's run directory, which does not survive a reboot of the host.
  */
-import { readFileSync, renameSync, writeFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { replaceFileSync } from "../../../platform/linux/atomic-file.ts";
 import { DISK_FAULTS_FILE } from "../../core/assignment.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
@@ -109,10 +110,8 @@ export class DiskFaults {
     if (this.#isKept) {
       return;
     }
-    const temporary = `${this.#path}.new`;
     try {
-      writeFileSync(temporary, JSON.stringify(Object.fromEntries(this.#faults)), { mode: 0o600 });
-      renameSync(temporary, this.#path);
+      replaceFileSync(this.#path, JSON.stringify(Object.fromEntries(this.#faults)));
       this.#isKept = true;
     } catch (error) {
       this.#log.error({ error, path: this.#path }, "faults of disks cannot be kept: make room in the run directory");

@@ -9,6 +9,7 @@ import { constants } from "node:fs";
 import { mkdir, open, readFile, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { Failure, hasErrorCode, messageOf } from "../../../lib/failure.ts";
+import { syncPath } from "../../../platform/linux/atomic-file.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { firstWithin } from "../../../platform/telemetry/sleep.ts";
 import { type EngineConfig } from "../../core/assignment.ts";
@@ -98,20 +99,15 @@ export class GenerationStore {
       directory === this.#fallbackDirectory &&
       (await mkdir(directory, { recursive: true, mode: 0o700 })) !== undefined
     ) {
-      await syncDirectory(dirname(directory));
+      await syncPath(dirname(directory));
     }
     const { O_CREAT, O_DSYNC, O_NOFOLLOW, O_WRONLY } = constants;
     const file = await open(path, O_WRONLY | O_CREAT | O_DSYNC | O_NOFOLLOW, 0o600);
     await file.writeFile(text).finally(() => file.close());
     if (this.#stored === undefined) {
-      await syncDirectory(directory);
+      await syncPath(directory);
     }
   }
-}
-
-async function syncDirectory(path: string): Promise<void> {
-  const directory = await open(path, "r");
-  await directory.sync().finally(() => directory.close());
 }
 
 async function listImageDirectories({ disks }: Replica): Promise<readonly string[]> {

@@ -5,8 +5,9 @@
  * An engine removes the file when it reads it, before it writes to QEMU. So the file is never older than what QEMU
  * holds: an engine that dies after writing leaves none.
  */
-import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { replaceFileSync } from "../../../platform/linux/atomic-file.ts";
 import { type FoundGuest } from "../../core/assignment.ts";
 import { type Holding } from "../../core/messages.ts";
 
@@ -18,8 +19,7 @@ const pathIn = (runDirectory: string): string => join(runDirectory, "holding.jso
 export function writeHolding(runDirectory: string, { pid, startTime }: QemuProcess, { session, epoch }: Holding): void {
   const path = pathIn(runDirectory);
   const file: HoldingFile = { version: 1, pid, startTime, session, epoch };
-  writeFileSync(`${path}.new`, JSON.stringify(file), { mode: 0o600 });
-  renameSync(`${path}.new`, path);
+  replaceFileSync(path, JSON.stringify(file));
 }
 
 /** Reads and removes the note. Returns null if there is none for this QEMU process. */

@@ -6,8 +6,9 @@
  * A write is marked there before it is applied. Points are forgotten there before marks are taken away, so whenever this process
  * ends the marks are whole for the points that are named.
  */
-import { closeSync, openSync, readFileSync, renameSync, rmSync, writeFileSync, writeSync } from "node:fs";
+import { closeSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
 import { join } from "node:path";
+import { replaceFileSync } from "../../../platform/linux/atomic-file.ts";
 import {
   LACK_HEAD_FILE,
   LACK_MARKS_FILE,
@@ -135,8 +136,7 @@ export class ChangedBlocksFile {
         ...this.#use,
         standby: this.#use.standby ?? null,
       };
-      writeFileSync(`${this.#headPath}.new`, JSON.stringify(head), { mode: 0o600 });
-      renameSync(`${this.#headPath}.new`, this.#headPath);
+      replaceFileSync(this.#headPath, JSON.stringify(head));
     }
   }
 

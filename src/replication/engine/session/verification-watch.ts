@@ -5,8 +5,9 @@
  * What was found last is kept in the guest's run directory as verification.json, so that neither the schedule nor the result
  * depends on the life of an engine.
  */
-import { readFileSync, renameSync, writeFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { replaceFileSync } from "../../../platform/linux/atomic-file.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 import { type VerificationOutcome, type VerificationReport, VERIFICATION_FILE } from "../../core/assignment.ts";
 import { VERIFICATION_REVISION } from "../../core/revision.ts";
@@ -199,8 +200,7 @@ export class VerificationWatch {
   #keep(kept: Kept): void {
     this.#kept = kept;
     try {
-      writeFileSync(`${this.#path}.new`, JSON.stringify(kept), { mode: 0o600 });
-      renameSync(`${this.#path}.new`, this.#path);
+      replaceFileSync(this.#path, JSON.stringify(kept));
     } catch (error) {
       this.#options.log.error({ error, path: this.#path }, "cannot be kept for the next engine: make room there");
     }
