@@ -16,6 +16,7 @@
  */
 import { createServer, type Http2Server, type ServerHttp2Session, type ServerHttp2Stream } from "node:http2";
 import { Failure } from "../../lib/failure.ts";
+import { encodeGrpcMessage, GRPC_PREFIX_BYTES } from "../../platform/net/protobuf.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 
 /** The gRPC statuses that are used here, with their numbers. */
@@ -37,7 +38,6 @@ export type GrpcMethods = ReadonlyMap<string, GrpcMethod>;
 
 /** Annotations of a VMI end at 256 KiB; a domain has some 20. More would not fit a sidecar: a message is copied a few times. */
 const GRPC_MESSAGE_BYTES_MAX = 1024 * 1024;
-const PREFIX_BYTES = 5;
 const CONTENT_TYPE = "application/grpc";
 const CLOSE_WITHIN_MS = 1_000;
 
@@ -105,7 +105,7 @@ export class GrpcServer {
     let bytes = 0;
     stream.on("data", (chunk: Buffer) => {
       bytes += chunk.length;
-      if (bytes <= GRPC_MESSAGE_BYTES_MAX + PREFIX_BYTES) {
+      if (bytes <= GRPC_MESSAGE_BYTES_MAX + GRPC_PREFIX_BYTES) {
         chunks.push(chunk);
       } else if (!stream.headersSent) {
         chunks.length = 0;
@@ -134,13 +134,11 @@ export class GrpcServer {
   }
 
   #answer(stream: ServerHttp2Stream, message: Uint8Array): void {
-    const prefix = Buffer.alloc(PREFIX_BYTES);
-    prefix.writeUInt32BE(message.length, 1);
     stream.once("wantTrailers", () => {
       stream.sendTrailers({ "grpc-status": "0" });
     });
     stream.respond({ ":status": 200, "content-type": CONTENT_TYPE }, { waitForTrailers: true });
-    stream.end(Buffer.concat([prefix, message]));
+    stream.end(encodeGrpcMessage(message));
   }
 
   #refuse(stream: ServerHttp2Stream, path: string, error: unknown): void {
@@ -167,7 +165,7 @@ export class GrpcServer {
 }
 
 function readMessage(body: Buffer): Buffer {
-  if (body.length < PREFIX_BYTES) {
+  if (body.length < GRPC_PREFIX_BYTES) {
     throw new GrpcFailure({ code: "INVALID_ARGUMENT" }, "a call needs one message, there is none");
   }
   const length = body.readUInt32BE(1);
@@ -177,11 +175,11 @@ function readMessage(body: Buffer): Buffer {
   if (body[0] !== 0) {
     throw new GrpcFailure({ code: "UNIMPLEMENTED" }, "compressed messages are not taken; send them as they are");
   }
-  if (body.length !== PREFIX_BYTES + length) {
-    const says = `a call has one message; its length is given as ${length}, and ${body.length - PREFIX_BYTES} bytes came`;
+  if (body.length !== GRPC_PREFIX_BYTES + length) {
+    const says = `a call has one message; its length is given as ${length}, and ${body.length - GRPC_PREFIX_BYTES} bytes came`;
     throw new GrpcFailure({ code: "INVALID_ARGUMENT" }, says);
   }
-  return body.subarray(PREFIX_BYTES);
+  return body.subarray(GRPC_PREFIX_BYTES);
 }
 
 function tooLarge(): GrpcFailure {

@@ -13,14 +13,9 @@
  *   package kubevirt.hooks.plugins.v1alpha1                     service DomainHookService
  *     MutateDomainRequest   { string domain_type = 1; bytes domain = 2; bytes vmi = 3; SidecarContext sidecar_context = 4; }
  *     MutateDomainResponse  { bytes domain = 1; }
- *
- * A message is a row of fields: a varint (number << 3 | wire type), then by wire type a varint (0), 8 bytes (1), a varint of
- * the length and that many bytes (2), or 4 bytes (5). A field may come in any order; of one that comes twice the last counts;
- * one that nobody knows is skipped. Fields are written in the order of their numbers, those with the default value left out.
- *
- * Written by hand because a sidecar has 64 MB of memory: the usual library brings more code than all of the hook has.
  */
 import { Failure } from "../../lib/failure.ts";
+import { decodeProtobuf, encodeBytesField, encodeIntegerField } from "../../platform/net/protobuf.ts";
 
 export type HookPoint = { readonly name: string; readonly priority: number };
 export type InfoResult = {
@@ -35,15 +30,15 @@ export class HookMessageFailure extends Failure<{ readonly code: "MessageMalform
 
 export function encodeInfoResult({ name, hookPoints, versions }: InfoResult): Buffer {
   return Buffer.concat([
-    encodeField(1, name),
-    ...hookPoints.map((point) => encodeField(3, encodeHookPoint(point))),
-    ...versions.map((version) => encodeField(4, version)),
+    encodeBytesField(1, name),
+    ...hookPoints.map((point) => encodeBytesField(3, encodeHookPoint(point))),
+    ...versions.map((version) => encodeBytesField(4, version)),
   ]);
 }
 
 /** OnDefineDomainResult and MutateDomainResponse are encoded alike. */
 export function encodeDomainAnswer(domainXml: string): Buffer {
-  return encodeField(1, domainXml);
+  return encodeBytesField(1, domainXml);
 }
 
 /** Throws a {@link HookMessageFailure}. */
@@ -63,9 +58,9 @@ export function decodeMutateDomainRequest(bytes: Buffer): DomainRequest {
 
 /** Returns the reader of a message's texts, all of which are required. */
 function decodeTexts(bytes: Buffer, message: string): (number: number, name: string) => string {
-  const fields = decodeFields(bytes, message);
+  const { buffers } = decodeProtobuf(bytes, (reason) => malformed(message, reason));
   return (number, name) => {
-    const value = fields.get(number);
+    const value = buffers.get(number);
     if (value === undefined || value.length === 0) {
       throw malformed(message, `${name} is missing`);
     }
@@ -74,79 +69,7 @@ function decodeTexts(bytes: Buffer, message: string): (number: number, name: str
 }
 
 function encodeHookPoint({ name, priority }: HookPoint): Buffer {
-  // A negative int32 is written as the 64-bit number it is.
-  const number =
-    priority === 0 ? [] : [Buffer.from([(2 << 3) | 0]), encodeVarint(BigInt.asUintN(64, BigInt(priority)))];
-  return Buffer.concat([encodeField(1, name), ...number]);
-}
-
-function encodeField(number: number, value: string | Buffer): Buffer {
-  const bytes = Buffer.from(value);
-  return bytes.length === 0
-    ? bytes
-    : Buffer.concat([Buffer.from([(number << 3) | 2]), encodeVarint(BigInt(bytes.length)), bytes]);
-}
-
-function encodeVarint(value: bigint): Buffer {
-  const bytes: number[] = [];
-  let rest = value;
-  for (; rest > 0x7fn; rest >>= 7n) {
-    bytes.push(Number(rest & 0x7fn) | 0x80);
-  }
-  return Buffer.from([...bytes, Number(rest)]);
-}
-
-/** The fields of wire type 2 by number, as views of `bytes`. */
-function decodeFields(bytes: Buffer, message: string): ReadonlyMap<number, Buffer> {
-  const fields = new Map<number, Buffer>();
-  let at = 0;
-  const readVarint = (): number => {
-    const [value, length] = decodeVarint(bytes, at) ?? [];
-    if (value === undefined || length === undefined) {
-      throw malformed(message, `the number at byte ${at} does not end`).withSubcode("TruncatedVarint");
-    }
-    at += length;
-    return value;
-  };
-  while (at < bytes.length) {
-    const key = readVarint();
-    const number = Math.floor(key / 8);
-    const wireType = key % 8;
-    if (wireType === 0) {
-      readVarint();
-      continue;
-    }
-    const length = wireType === 2 ? readVarint() : ({ 1: 8, 5: 4 } as const)[wireType];
-    if (length === undefined || number === 0) {
-      throw malformed(message, `field ${number} has wire type ${wireType}`);
-    }
-    if (at + length > bytes.length) {
-      throw malformed(message, `field ${number} goes ${at + length - bytes.length} bytes beyond the end`);
-    }
-    if (wireType === 2) {
-      fields.set(number, bytes.subarray(at, at + length));
-    }
-    at += length;
-  }
-  return fields;
-}
-
-const VARINT_BYTES_MAX = 10;
-
-/** Value (exact up to 2^53, which is more than any length or key here) and length; undefined when it does not end. */
-function decodeVarint(bytes: Buffer, from: number): readonly [value: number, length: number] | undefined {
-  let value = 0;
-  for (let index = 0; index < VARINT_BYTES_MAX; index += 1) {
-    const byte = bytes[from + index];
-    if (byte === undefined) {
-      return undefined;
-    }
-    value += (byte & 0x7f) * 2 ** (7 * index);
-    if (byte < 0x80) {
-      return [value, index + 1];
-    }
-  }
-  return undefined;
+  return Buffer.concat([encodeBytesField(1, name), encodeIntegerField(2, priority)]);
 }
 
 function decodeUtf8(bytes: Buffer, message: string, field: string): string {

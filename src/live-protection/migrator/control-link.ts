@@ -1,5 +1,6 @@
 /** The connection on which two migrators talk (live-protection/core/switch/link-messages.ts). Silence ends it as a break does. */
 import { type TLSSocket } from "node:tls";
+import { LineSplitter } from "../../platform/net/line-splitter.ts";
 import { type LinkMessage, parseLinkMessage } from "../core/switch/link-messages.ts";
 import { startLateTimer } from "../../platform/telemetry/late-timer.ts";
 
@@ -7,13 +8,12 @@ const BEAT_MS = 500;
 /** A link that dies in the switch keeps the guest standing for this long. A false alarm costs the whole copy. */
 const SILENCE_MS = 5_000;
 const LINE_BYTES_MAX = 512 * 1024;
-const NEWLINE = 0x0a;
 
 export class ControlLink {
   /** Resolves with why the link has ended. */
   readonly closed: Promise<string>;
   readonly #socket: TLSSocket;
-  #partial = Buffer.alloc(0);
+  readonly #lines = new LineSplitter();
   #stopWaiting = (): void => undefined;
 
   constructor(socket: TLSSocket, onMessage: (message: LinkMessage) => void) {
@@ -57,13 +57,11 @@ export class ControlLink {
 
   #parse(chunk: Buffer): readonly LinkMessage[] {
     const messages: LinkMessage[] = [];
-    this.#partial = Buffer.concat([this.#partial, chunk]);
     try {
-      for (let end = this.#partial.indexOf(NEWLINE); end >= 0; end = this.#partial.indexOf(NEWLINE)) {
-        messages.push(parseLinkMessage(this.#partial.subarray(0, end)));
-        this.#partial = this.#partial.subarray(end + 1);
+      for (const line of this.#lines.split(chunk)) {
+        messages.push(parseLinkMessage(line));
       }
-      if (this.#partial.length > LINE_BYTES_MAX) {
+      if (this.#lines.pendingBytes > LINE_BYTES_MAX) {
         throw new Error(`the other node has sent a line of more than ${LINE_BYTES_MAX} bytes`);
       }
     } catch (error) {

@@ -8,6 +8,7 @@
  */
 import { type Socket } from "node:net";
 import { Failure } from "../../lib/failure.ts";
+import { FrameSplitter } from "../../lib/frame-splitter.ts";
 import { connectPinned } from "../linux/pinned-files.ts";
 import { startLateTimer } from "../telemetry/late-timer.ts";
 
@@ -87,7 +88,13 @@ export class LibvirtConnection {
   readonly socket: Socket;
   readonly #pending = new Map<number, Pending>();
   #serial = 0;
-  #buffered = Buffer.alloc(0);
+  readonly #packets = new FrameSplitter(4, (header) => {
+    const bytes = header.getUint32(0);
+    if (bytes < HEADER_BYTES || bytes > PACKET_BYTES_MAX) {
+      throw new Error(`it has sent a packet of ${bytes} bytes`);
+    }
+    return { length: bytes - 4 };
+  });
   #closedWhy: string | undefined;
 
   /** `path` may be in a pod. A socket that is not there fails the first call. */
@@ -140,19 +147,9 @@ export class LibvirtConnection {
   }
 
   #take(chunk: Buffer): void {
-    this.#buffered = Buffer.concat([this.#buffered, chunk]);
-    while (this.#buffered.length >= 4) {
-      const bytes = this.#buffered.readUInt32BE();
-      if (bytes < HEADER_BYTES || bytes > PACKET_BYTES_MAX) {
-        throw new Error(`it has sent a packet of ${bytes} bytes`);
-      }
-      if (this.#buffered.length < bytes) {
-        return;
-      }
-      const packet = new XdrReader(this.#buffered.subarray(4, bytes));
-      this.#buffered = this.#buffered.subarray(bytes);
-      this.#takePacket(packet);
-    }
+    this.#packets.push(chunk, ({ buffer }) => {
+      this.#takePacket(new XdrReader(Buffer.from(buffer)));
+    });
   }
 
   #takePacket(packet: XdrReader): void {

@@ -22,6 +22,7 @@
  */
 import { type Socket } from "node:net";
 import { connectPinned } from "../linux/pinned-files.ts";
+import { LineSplitter } from "../net/line-splitter.ts";
 import { startLateTimer } from "../telemetry/late-timer.ts";
 import { QmpFailure } from "./qmp-failure.ts";
 import { type QmpCommandName, type QmpCommands, type QmpRequest } from "./qmp-commands.ts";
@@ -42,7 +43,6 @@ export type PrimedCommand<Returns> = { readonly fire: (options?: { readonly time
 /** query-named-block-nodes of a guest with a hundred disks is 200 kB; a peer that sends more is no QEMU. */
 const LINE_BYTES_MAX = 8 * 1024 * 1024;
 const COMMAND_TIMEOUT_MS = 10_000;
-const NEWLINE = 0x0a;
 
 type Pending = {
   readonly command: string;
@@ -75,8 +75,7 @@ export class QmpClient {
   #commands: ReadonlySet<string> | undefined;
   #nextId = 1;
   /** The bytes of a line whose end has not come yet. */
-  #partial: Buffer[] = [];
-  #partialBytes = 0;
+  readonly #lines = new LineSplitter();
   #closedReason: string | undefined;
   #resolveClosed: (reason: string) => void = () => {};
   /** The id of the command that QEMU has but for its last brace. */
@@ -309,37 +308,14 @@ export class QmpClient {
   }
 
   #take(chunk: Buffer): void {
-    let start = 0;
-    while (this.#closedReason === undefined) {
-      const end = chunk.indexOf(NEWLINE, start);
-      if (end < 0) {
-        break;
-      }
-      const line = this.#completeLine(chunk, start, end);
-      start = end + 1;
-      if (line.length > 1) {
-        this.#takeLine(line);
+    for (const line of this.#lines.split(chunk)) {
+      if (line.length > 1 && this.#closedReason === undefined) {
+        this.#takeLine(line.toString("utf8"));
       }
     }
-    const restBytes = chunk.length - start;
-    if (restBytes > 0 && this.#closedReason === undefined) {
-      this.#partial.push(chunk.subarray(start));
-      this.#partialBytes += restBytes;
-      if (this.#partialBytes > LINE_BYTES_MAX) {
-        this.#fail(QmpFailure.malformed(`a line of more than ${LINE_BYTES_MAX} bytes`));
-      }
+    if (this.#lines.pendingBytes > LINE_BYTES_MAX && this.#closedReason === undefined) {
+      this.#fail(QmpFailure.malformed(`a line of more than ${LINE_BYTES_MAX} bytes`));
     }
-  }
-
-  #completeLine(chunk: Buffer, start: number, end: number): string {
-    if (this.#partial.length === 0) {
-      return chunk.toString("utf8", start, end);
-    }
-    this.#partial.push(chunk.subarray(start, end));
-    const line = Buffer.concat(this.#partial).toString("utf8");
-    this.#partial = [];
-    this.#partialBytes = 0;
-    return line;
   }
 
   #takeLine(line: string): void {

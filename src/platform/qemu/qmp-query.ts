@@ -3,6 +3,7 @@
  * next waits in its backlog. QEMU opens its monitor early and answers once its machine is built.
  */
 import { connectPinned } from "../linux/pinned-files.ts";
+import { LineSplitter } from "../net/line-splitter.ts";
 import { startLateTimer } from "../telemetry/late-timer.ts";
 
 export type QmpQuery = {
@@ -10,7 +11,7 @@ export type QmpQuery = {
   readonly execute: string;
   readonly id: string;
   readonly timeoutMs: number;
-  /** How many characters QEMU may send until the end of its answer. */
+  /** How many bytes QEMU may send until the end of its answer. */
   readonly heardMax: number;
 };
 
@@ -28,19 +29,18 @@ export async function readRunState(qmpPath: string, timeoutMs: number): Promise<
 /** Resolves with what the command returns, or with undefined if QEMU refuses it. Rejects if there is no answer. */
 export function askMonitor(qmpPath: string, { execute, id, timeoutMs, heardMax }: QmpQuery): Promise<unknown> {
   return new Promise((resolve, reject) => {
-    const socket = connectPinned(qmpPath).setEncoding("utf8");
+    const socket = connectPinned(qmpPath);
     const stopTimer = startLateTimer(timeoutMs, () => {
       socket.destroy(new Error(`QEMU has not answered ${execute} within ${timeoutMs} ms`));
     });
-    let [rest, heardCount] = ["", 0];
+    const lines = new LineSplitter();
+    let heardCount = 0;
     socket.once("connect", () => {
       socket.write(`{"execute":"qmp_capabilities"}\n${JSON.stringify({ execute, id })}\n`);
     });
-    socket.on("data", (chunk: string) => {
+    socket.on("data", (chunk: Buffer) => {
       heardCount += chunk.length;
-      const lines = (rest + chunk).split("\n");
-      rest = lines.pop() ?? "";
-      const answer = lines.map(parseLine).find((each) => each?.id === id);
+      const answer = [...lines.split(chunk)].map(parseLine).find((each) => each?.id === id);
       if (answer !== undefined) {
         resolve(answer?.return);
         socket.destroy();
@@ -56,9 +56,9 @@ export function askMonitor(qmpPath: string, { execute, id, timeoutMs, heardMax }
   });
 }
 
-function parseLine(line: string): Answer {
+function parseLine(line: Buffer): Answer {
   try {
-    return JSON.parse(line) as Answer;
+    return JSON.parse(line.toString("utf8")) as Answer;
   } catch {
     return null;
   }

@@ -6,12 +6,17 @@
  *   FreezeVirtualMachine(FreezeRequest {1: VMI, 2: int32 unfreezeTimeoutSeconds})    UnfreezeVirtualMachine(VMIRequest {1: VMI})
  *   VMI {1: bytes, JSON of the VirtualMachineInstance, of which its name counts}     Response {1: bool success, 2: string message}
  *   GetGuestInfo(EmptyRequest {})    GuestInfoResponse {1: Response, 2: JSON with the fsFreezeStatus of a moment ago}
- *
- * A gRPC message is one byte that is 0 (not compressed), its length in four (big-endian), and protobuf.
  */
 import { connect as connectSession, constants, type ClientHttp2Session, type IncomingHttpHeaders } from "node:http2";
-import { messageOf } from "../../lib/failure.ts";
+import { Failure, messageOf } from "../../lib/failure.ts";
 import { connectPinned } from "../../platform/linux/pinned-files.ts";
+import {
+  decodeProtobuf,
+  encodeBytesField,
+  encodeGrpcMessage,
+  encodeIntegerField,
+  GRPC_PREFIX_BYTES,
+} from "../../platform/net/protobuf.ts";
 import { type FreezeTarget } from "../../replication/core/journal/freeze.ts";
 import { type Freezer, FreezeRefusal } from "./guest-freezing.ts";
 
@@ -19,9 +24,10 @@ import { type Freezer, FreezeRefusal } from "./guest-freezing.ts";
 const THAW_AFTER_SECONDS = 20;
 const CALL_MS = 60_000;
 const ANSWER_BYTES_MAX = 64 * 1024;
-const HEAD_BYTES = 5;
 
 type Launcher = Extract<FreezeTarget, { readonly tag: "launcher" }>;
+
+class LauncherFailure extends Failure<{ readonly code: "MessageMalformed" }> {}
 
 export class LauncherClient implements Freezer {
   readonly #vmi: Buffer;
@@ -31,7 +37,7 @@ export class LauncherClient implements Freezer {
   constructor({ socketPath, namespace, name }: Launcher) {
     this.#socketPath = socketPath;
     const json = JSON.stringify({ metadata: { namespace, name }, spec: { domain: { devices: {} } } });
-    this.#vmi = encodeField(1, encodeField(1, Buffer.from(json)));
+    this.#vmi = encodeBytesField(1, encodeBytesField(1, json));
   }
 
   async freeze(): Promise<void> {
@@ -41,7 +47,7 @@ export class LauncherClient implements Freezer {
     if (/"fsFreezeStatus": *"frozen"/.test(info.toString("utf8"))) {
       throw new FreezeRefusal("somebody else has frozen them, who has to thaw them as well");
     }
-    await this.#call("FreezeVirtualMachine", Buffer.concat([this.#vmi, Buffer.from([0x10, THAW_AFTER_SECONDS])]));
+    await this.#call("FreezeVirtualMachine", Buffer.concat([this.#vmi, encodeIntegerField(2, THAW_AFTER_SECONDS)]));
   }
 
   /** KubeVirt does not tell whether it was frozen; nothing but this thaws it so soon. */
@@ -63,8 +69,6 @@ export class LauncherClient implements Freezer {
   }
 
   #post(method: string, message: Buffer): Promise<Buffer> {
-    const head = Buffer.alloc(HEAD_BYTES);
-    head.writeUInt32BE(message.length, 1);
     return new Promise((resolve, reject) => {
       this.#session ??= this.#open(reject);
       this.#session.once("error", reject);
@@ -103,7 +107,7 @@ export class LauncherClient implements Freezer {
           reject(new Error(`KubeVirt's launcher refuses: ${why}`));
         }
       });
-      call.end(Buffer.concat([head, message]));
+      call.end(encodeGrpcMessage(message));
     });
   }
 
@@ -119,45 +123,12 @@ export class LauncherClient implements Freezer {
   }
 }
 
-/** Encodes a protobuf field that holds a message or bytes. */
-function encodeField(field: number, data: Buffer): Buffer {
-  const length: number[] = [];
-  for (let left = data.length; ; left >>>= 7) {
-    length.push(left > 0x7f ? (left & 0x7f) | 0x80 : left);
-    if (left <= 0x7f) {
-      return Buffer.concat([Buffer.from([(field << 3) | 2, ...length]), data]);
-    }
-  }
-}
-
 /** Fields that are not there have their default: no success, no words. */
 function parseResponse(answer: Buffer): { readonly success: boolean; readonly message: string } {
-  let at = HEAD_BYTES;
-  const readNumber = (): number => {
-    let value = 0;
-    for (let shift = 0; shift < 28; shift += 7) {
-      const byte = answer[at] ?? 0;
-      at += 1;
-      value |= (byte & 0x7f) << shift;
-      if (byte <= 0x7f) {
-        break;
-      }
-    }
-    return value;
-  };
-  let success = false;
-  let message = "";
-  while (at < answer.length) {
-    const field = readNumber();
-    const value = readNumber();
-    if (field === 0x08) {
-      success = value === 1;
-    } else if (field === 0x12) {
-      message = answer.toString("utf8", at, at + value);
-      at += value;
-    } else {
-      break; // This is a field of a later version; the two known fields come first.
-    }
-  }
-  return { success, message };
+  const { integers, buffers } = decodeProtobuf(
+    answer.subarray(GRPC_PREFIX_BYTES),
+    (reason) =>
+      new LauncherFailure({ code: "MessageMalformed" }, `cannot decode the response of KubeVirt's launcher: ${reason}`),
+  );
+  return { success: integers.get(1) === 1, message: buffers.get(2)?.toString("utf8") ?? "" };
 }

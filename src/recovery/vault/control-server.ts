@@ -3,6 +3,7 @@ import { chmodSync, mkdirSync, rmSync } from "node:fs";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
 import { Failure } from "../../lib/failure.ts";
+import { LineSplitter } from "../../platform/net/line-splitter.ts";
 import { encodeVaultMessage, type VaultFrameParts, type VaultRefusalCode } from "../core/wire/vault-wire.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 import { CONTROL_SOCKET, type ControlLine, type ControlRequest } from "./cli/control-messages.ts";
@@ -11,7 +12,7 @@ import { toRefusal, VaultRefusal } from "./guests/vault-refusal.ts";
 
 export class VaultRunsFailure extends Failure<{ readonly code: "VaultRuns" }> {}
 
-const REQUEST_LENGTH_MAX = 64 * 1024;
+const REQUEST_BYTES_MAX = 64 * 1024;
 const MESSAGE_LENGTH_MAX = 4_096;
 
 type FrameStream = NonNullable<ControlOutcome["stream"]>;
@@ -120,12 +121,12 @@ function parseRequest(line: string): ControlRequest {
 
 function readLine(socket: Socket): Promise<string> {
   return new Promise((resolve, reject) => {
-    let heard = "";
+    const lines = new LineSplitter();
     socket.on("data", (chunk: Buffer) => {
-      heard += chunk.toString("utf8");
-      if (heard.includes("\n")) {
-        resolve(heard.slice(0, heard.indexOf("\n")));
-      } else if (heard.length > REQUEST_LENGTH_MAX) {
+      const [line] = [...lines.split(chunk)];
+      if (line !== undefined) {
+        resolve(line.toString("utf8"));
+      } else if (lines.pendingBytes > REQUEST_BYTES_MAX) {
         reject(new VaultRefusal("BadRequest", "the request is too long"));
       }
     });

@@ -24,6 +24,7 @@
  * repeated: a conversation that broke off is taken up by comparing hashes, from whatever is there.
  */
 import { Failure } from "../../lib/failure.ts";
+import { FrameSplitter } from "../../lib/frame-splitter.ts";
 
 export const VOLUME_PROTOCOL_VERSION = 1;
 /** A block is large enough that a round trip costs little, and small enough that repeating it is cheap. */
@@ -81,69 +82,24 @@ const NAMES: ReadonlyMap<number, VolumeFrameType> = new Map(
 
 /** Takes a stream apart into frames; throws {@link VolumeProtocolFailure} at the first byte that cannot be one's. */
 export class VolumeFrameDecoder {
-  #parts: Uint8Array[] = [];
-  #bytes = 0;
+  readonly #frames = new FrameSplitter(VOLUME_HEADER_BYTES, decodeHeader);
 
   push(part: Uint8Array): readonly VolumeFrame[] {
-    this.#parts.push(part);
-    this.#bytes += part.length;
-    const frames: VolumeFrame[] = [];
-    for (let frame = this.#take(); frame !== undefined; frame = this.#take()) {
-      frames.push(frame);
-    }
-    return frames;
-  }
-
-  #take(): VolumeFrame | undefined {
-    if (this.#bytes < VOLUME_HEADER_BYTES) {
-      return undefined;
-    }
-    const head = this.#join(VOLUME_HEADER_BYTES);
-    const view = new DataView(head.buffer, head.byteOffset);
-    const [version, type, length] = [view.getUint8(0), NAMES.get(view.getUint8(1)), view.getUint32(4, true)];
-    if (version !== VOLUME_PROTOCOL_VERSION || type === undefined || view.getUint16(2) !== 0) {
-      const says = version === VOLUME_PROTOCOL_VERSION ? "unknown words" : `version ${version}`;
-      throw new VolumeProtocolFailure(
-        `the other end speaks ${says}; is its image of the same release as kubectl-twinrun?`,
-      );
-    }
-    const offset = view.getBigUint64(8, true);
-    if (length > VOLUME_BLOCK_BYTES || offset > BigInt(Number.MAX_SAFE_INTEGER)) {
-      throw new VolumeProtocolFailure("the other end sends more than a block at once").withSubcode("FrameTooLong");
-    }
-    if (this.#bytes < VOLUME_HEADER_BYTES + length) {
-      return undefined;
-    }
-    const whole = this.#join(VOLUME_HEADER_BYTES + length);
-    this.#parts = [whole.subarray(VOLUME_HEADER_BYTES + length), ...this.#parts.slice(1)].filter(isFull);
-    this.#bytes -= VOLUME_HEADER_BYTES + length;
-    return { type, offset: Number(offset), payload: whole.subarray(VOLUME_HEADER_BYTES, VOLUME_HEADER_BYTES + length) };
-  }
-
-  /** Returns the first part, joined with later ones until it has at least `bytes`. That many bytes must be buffered. */
-  #join(bytes: number): Uint8Array {
-    const [first = new Uint8Array(0)] = this.#parts;
-    if (first.length >= bytes) {
-      return first;
-    }
-    const parts: Uint8Array[] = [];
-    let length = 0;
-    for (const part of this.#parts) {
-      if (length >= bytes) {
-        break;
-      }
-      parts.push(part);
-      length += part.length;
-    }
-    const joined = new Uint8Array(length);
-    let at = 0;
-    for (const part of parts) {
-      joined.set(part, at);
-      at += part.length;
-    }
-    this.#parts = [joined, ...this.#parts.slice(parts.length)];
-    return joined;
+    return this.#frames.push(part, (payload, { type, offset }) => ({ type, offset, payload }));
   }
 }
 
-const isFull = ({ length }: Uint8Array): boolean => length > 0;
+function decodeHeader(view: DataView): Omit<VolumeFrame, "payload"> & { readonly length: number } {
+  const [version, type, length] = [view.getUint8(0), NAMES.get(view.getUint8(1)), view.getUint32(4, true)];
+  if (version !== VOLUME_PROTOCOL_VERSION || type === undefined || view.getUint16(2) !== 0) {
+    const says = version === VOLUME_PROTOCOL_VERSION ? "unknown words" : `version ${version}`;
+    throw new VolumeProtocolFailure(
+      `the other end speaks ${says}; is its image of the same release as kubectl-twinrun?`,
+    );
+  }
+  const offset = view.getBigUint64(8, true);
+  if (length > VOLUME_BLOCK_BYTES || offset > BigInt(Number.MAX_SAFE_INTEGER)) {
+    throw new VolumeProtocolFailure("the other end sends more than a block at once").withSubcode("FrameTooLong");
+  }
+  return { type, offset: Number(offset), length };
+}

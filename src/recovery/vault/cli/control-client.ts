@@ -2,6 +2,7 @@
 import { connect, type Socket } from "node:net";
 import { join } from "node:path";
 import { Failure } from "../../../lib/failure.ts";
+import { LineSplitter } from "../../../platform/net/line-splitter.ts";
 import { CONTROL_SOCKET, type ControlLine, type ControlRequest, type ControlResults } from "./control-messages.ts";
 
 /** The code is `NotRunning`, or the code of the vault's refusal. */
@@ -23,35 +24,28 @@ export async function askVault<Request extends ControlRequest>(
   const socket = await open(path);
   socket.write(`${JSON.stringify(request)}\n`);
   const chunks = socket[Symbol.asyncIterator]() as AsyncIterator<Buffer>;
-  let waiting = Buffer.alloc(0);
-  for (;;) {
-    const end = waiting.indexOf(0x0a);
-    if (end < 0) {
-      const next = await chunks.next();
-      if (next.done === true) {
-        throw new ControlFailure({ code: "NotRunning" }, "the vault ended before it had answered; its log says why");
-      }
-      waiting = Buffer.concat([waiting, next.value]);
-      continue;
-    }
-    const line = JSON.parse(waiting.toString("utf8", 0, end)) as ControlLine;
-    waiting = waiting.subarray(end + 1);
-    if (line.tag === "progress") {
-      onProgress(line.says);
-    } else if (line.tag === "failed") {
-      socket.destroy();
-      throw new ControlFailure({ code: line.code }, line.message);
-    } else {
-      const close = (): void => {
+  const lines = new LineSplitter();
+  for (let next = await chunks.next(); next.done !== true; next = await chunks.next()) {
+    for (const bytes of lines.split(next.value)) {
+      const line = JSON.parse(bytes.toString("utf8")) as ControlLine;
+      if (line.tag === "progress") {
+        onProgress(line.says);
+      } else if (line.tag === "failed") {
         socket.destroy();
-      };
-      return { result: line.result as ControlResults[Request["tag"]], rest: readRest(waiting, chunks), close };
+        throw new ControlFailure({ code: line.code }, line.message);
+      } else {
+        const close = (): void => {
+          socket.destroy();
+        };
+        return { result: line.result as ControlResults[Request["tag"]], rest: readRest(lines, chunks), close };
+      }
     }
   }
+  throw new ControlFailure({ code: "NotRunning" }, "the vault ended before it had answered; its log says why");
 }
 
-async function* readRest(first: Buffer, chunks: AsyncIterator<Buffer>): AsyncGenerator<Buffer> {
-  yield first;
+async function* readRest(lines: LineSplitter, chunks: AsyncIterator<Buffer>): AsyncGenerator<Buffer> {
+  yield lines.pending;
   for (let next = await chunks.next(); next.done !== true; next = await chunks.next()) {
     yield next.value;
   }

@@ -5,6 +5,7 @@
  */
 import { rmSync } from "node:fs";
 import { createServer, type Server, type Socket } from "node:net";
+import { FrameSplitter } from "../../../lib/frame-splitter.ts";
 import { type PortAnswer, PortProbe, type ProbedPort } from "./port-probe.ts";
 
 const ASK_EVERY_MS = 1_000;
@@ -16,7 +17,13 @@ export class TestNetwork {
   readonly #probe: PortProbe;
   readonly #timer: NodeJS.Timeout;
   #socket: Socket | undefined;
-  #waiting = Buffer.alloc(0);
+  readonly #frames = new FrameSplitter(4, (header) => {
+    const length = header.getUint32(0);
+    if (length > FRAME_BYTES_MAX) {
+      throw new Error(`a frame of ${length} bytes is too long to come from QEMU`);
+    }
+    return { length };
+  });
 
   private constructor(path: string, server: Server, probed: ProbedPort) {
     this.path = path;
@@ -56,19 +63,12 @@ export class TestNetwork {
   }
 
   #take(chunk: Buffer): void {
-    this.#waiting = Buffer.concat([this.#waiting, chunk]);
-    while (this.#waiting.length >= 4) {
-      const bytes = this.#waiting.readUInt32BE();
-      if (bytes > FRAME_BYTES_MAX) {
-        this.#socket?.destroy(); // No frame is that long: this is no QEMU.
-        return;
-      }
-      if (this.#waiting.length < 4 + bytes) {
-        return;
-      }
-      const frame = this.#waiting.subarray(4, 4 + bytes);
-      this.#waiting = this.#waiting.subarray(4 + bytes);
-      this.#send(this.#probe.take(frame));
+    try {
+      this.#frames.push(chunk, ({ buffer }) => {
+        this.#send(this.#probe.take(Buffer.from(buffer)));
+      });
+    } catch {
+      this.#socket?.destroy();
     }
   }
 

@@ -2,6 +2,7 @@
 import { rmSync } from "node:fs";
 import { createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
+import { LineSplitter } from "../../../platform/net/line-splitter.ts";
 import {
   COMPARED_GRANULES_MAX,
   type FromSource,
@@ -66,12 +67,11 @@ export class SourceListener {
     socket.once("close", () => {
       this.#options.onClosed(line);
     });
-    let rest = "";
-    socket.setEncoding("utf8").on("data", (chunk: string) => {
-      const lines = (rest + chunk).split("\n");
-      rest = lines.pop() ?? "";
-      for (const text of rest.length > LINE_LENGTH_MAX ? [rest] : lines) {
-        this.#read(line, text);
+    const splitter = new LineSplitter();
+    socket.on("data", (chunk: Buffer) => {
+      const lines = [...splitter.split(chunk)];
+      for (const bytes of splitter.pendingBytes > LINE_LENGTH_MAX ? [splitter.pending] : lines) {
+        this.#read(line, bytes.toString("utf8"));
       }
     });
   }
