@@ -10,15 +10,16 @@
  * resident instead of 94, and 103 without our flags (Node 24.21, x64). That counts once per guest, so the agent fills the
  * cache beforehand with an engine that has no channel and ends at once.
  */
-import { fork, spawn, type ChildProcess } from "node:child_process";
+import { spawn, type ChildProcess } from "node:child_process";
 import { createHash } from "node:crypto";
 import { mkdirSync, readdirSync, renameSync, rmSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { forkDetached, IpcChild } from "../platform/linux/ipc-child.ts";
 import { type AgentMessage, type EngineExitReason, type EngineMessage } from "../replication/core/assignment.ts";
 import { type EngineTotals } from "../replication/core/engine-totals.ts";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
 import { type Log } from "../platform/telemetry/log.ts";
-import { type EngineProgram } from "../platform/linux/helper-process.ts";
+import { programEnvironment, type EngineProgram } from "../platform/linux/helper-process.ts";
 
 export type EngineEnded = {
   /** The reason that the engine gave; undefined when it ended without giving one. */
@@ -38,52 +39,46 @@ const WARM_UP_TIMEOUT_MS = 20_000;
 
 /** Starts the engine of the guest with this run directory. It loads its code, and then waits to be configured. */
 export function forkEngine(program: EngineProgram, runDirectory: string): ChildProcess {
-  return fork(program.path, [], {
-    execArgv: NODE_FLAGS,
-    detached: true,
-    stdio: ["ignore", "inherit", "inherit", "ipc"],
-    env: environmentOf(program, runDirectory),
+  return forkDetached(program.path, NODE_FLAGS, {
+    ...programEnvironment(program),
+    // A checkpoint learns of the stop through a thread of the pool: it must not queue behind reads of disks.
+    UV_THREADPOOL_SIZE: "12",
+    [ENGINE_MARKER]: runDirectory,
   });
 }
 
-export class EngineProcess {
+export class EngineProcess extends IpcChild<AgentMessage> {
   onMessage: (message: Exclude<EngineMessage, { tag: "totals" }>) => void = () => undefined;
   onEnded: (ended: EngineEnded) => void = () => undefined;
-  readonly pid: number | undefined;
 
-  readonly #child: ChildProcess;
-  readonly #startedAtMs = monotonicMs();
   #lastWord: Extract<EngineMessage, { tag: "exiting" }> | undefined;
   #hasEnded = false;
-  #heardAtMs = this.#startedAtMs;
   #totals: EngineTotals | undefined;
   #totalsFreshUntilMs = -Infinity;
   #totalsWanted: PromiseWithResolvers<void> | undefined;
 
   /** `child` comes from {@link forkEngine}, and has not been told anything yet. */
   constructor(child: ChildProcess) {
-    this.#child = child;
-    this.pid = this.#child.pid;
-    this.#child.on("message", (message) => {
-      this.#heardAtMs = monotonicMs();
+    super(child);
+    child.on("message", (message) => {
       // The engine is of the same build as we are: its messages are what the type says.
       this.#take(message as EngineMessage);
     });
-    this.#child.on("error", (error) => {
-      if (this.#child.pid === undefined) {
+    child.on("error", (error) => {
+      if (child.pid === undefined) {
         this.#end(`cannot start it: ${error.message}`);
       }
       // Otherwise a message could not be sent, because the channel is closing: the exit follows.
     });
     // "exit" may come before the last messages were read; "close" waits for the channel as well, but a grandchild could
     // hold it open for ever. So: after the exit, one more turn of the loop once the channel says that it is closed.
-    this.#child.on("exit", (code, signal) => {
+    child.on("exit", (code, signal) => {
       const says = signal === null ? `status ${code ?? "unknown"}` : `signal ${signal}`;
-      if (this.#child.connected) {
+      if (child.connected) {
         const timer = setTimeout(() => {
           this.#end(says);
         }, 200);
-        this.#child.once("disconnect", () => {
+        child.once("disconnect", () => {
           clearTimeout(timer);
           setImmediate(() => {
             this.#end(says);
@@ -95,11 +90,6 @@ export class EngineProcess {
         });
       }
     });
-  }
-
-  /** Milliseconds since the engine's last message. */
-  get silentMs(): number {
-    return monotonicMs() - this.#heardAtMs;
   }
 
   /** The totals that the engine sent last; undefined before its first report. */
@@ -120,17 +110,6 @@ export class EngineProcess {
       this.send({ tag: "totalsWanted" });
     }
     return this.#totalsWanted.promise;
-  }
-
-  /** Does nothing once the channel is closed. */
-  send(message: AgentMessage): void {
-    if (this.#child.connected) {
-      this.#child.send(message, () => undefined);
-    }
-  }
-
-  kill(): void {
-    this.#child.kill("SIGKILL");
   }
 
   #take(message: EngineMessage): void {
@@ -158,7 +137,7 @@ export class EngineProcess {
     this.onEnded({
       reason: this.#lastWord?.reason,
       message: this.#lastWord?.message ?? `engine ended with ${says} without a word`,
-      livedMs: monotonicMs() - this.#startedAtMs,
+      livedMs: this.uptimeMs,
     });
   }
 }
@@ -226,19 +205,4 @@ async function warmUp(enginePath: string, directory: string, log: Log): Promise<
   });
   clearTimeout(timer);
   log.info({ directory, says }, "compiled the engine's code into the cache");
-}
-
-function environmentOf(program: EngineProgram, runDirectory: string): NodeJS.ProcessEnv {
-  return {
-    ...process.env,
-    NODE_COMPILE_CACHE: program.cacheDirectory,
-    // Two malloc arenas instead of eight per core: threads of libuv's pool otherwise keep freed memory apart.
-    MALLOC_ARENA_MAX: "2",
-    // By itself malloc raises this with the first large buffer that is freed; after a first copy its heap is full of holes then.
-    MALLOC_MMAP_THRESHOLD_: "131072",
-    // A checkpoint learns of the stop through a thread of the pool: it must not queue behind reads of disks.
-    UV_THREADPOOL_SIZE: "12",
-    TWINRUN_LOG_LEVEL: program.logLevel,
-    [ENGINE_MARKER]: runDirectory,
-  };
 }

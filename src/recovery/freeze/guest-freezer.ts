@@ -4,11 +4,12 @@
  * That process thaws the guest when it is told to, when its time is over, and when this one dies. For the case that it dies itself, a
  * file in the guest's run directory says that the guest may be frozen; whoever finds it there has it thawed.
  */
-import { type ChildProcess, fork } from "node:child_process";
+import { type ChildProcess } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { messageOf } from "../../lib/failure.ts";
+import { forkDetached } from "../../platform/linux/ipc-child.ts";
 import {
   type FreezeUpdate,
   type FreezeTarget,
@@ -93,12 +94,7 @@ export class GuestFreezer {
 
   #fork(order: ToFreezer, mayBeFrozen: boolean): void {
     const { runDirectory, onNews } = this.#options;
-    const child = fork(PROGRAM, [], {
-      execArgv: NODE_FLAGS,
-      detached: true,
-      stdio: ["ignore", "inherit", "inherit", "ipc"],
-      env: { ...process.env, [MARKER]: runDirectory },
-    });
+    const child = forkDetached(PROGRAM, NODE_FLAGS, { [MARKER]: runDirectory });
     this.#process = child;
     child.on("message", (news) => {
       onNews(news as FreezeUpdate); // The child is of the same build as this process.
