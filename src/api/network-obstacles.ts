@@ -132,3 +132,7 @@ function parsePlugins(config: string): readonly Json[] {
     return [];
   }
 }
+
+/** `spec` is that of a VMI. */
+export const hasPodNetwork = (spec: Json | undefined): boolean =>
+  readObjects(spec, "networks").some(({ pod }) => pod !== undefined);

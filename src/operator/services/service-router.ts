@@ -3,9 +3,10 @@
  * failover does not wait for the reconciliation of other VMs.
  */
 import { type GuestPair } from "../../api/guest-pair.ts";
+import { hasPodNetwork } from "../../api/network-obstacles.ts";
 import { machineNameOf } from "../../api/recover-from.ts";
 import { CREATED_BY_LABEL, GUEST_LABEL, vmiAnnotations } from "../../api/vmi-contract.ts";
-import { isFinal, type Vmi } from "../../cluster/core/objects/cluster-objects.ts";
+import { isFinal } from "../../cluster/core/objects/cluster-objects.ts";
 import { cachedKinds, type ObjectCaches, type StoredVm } from "../../cluster/informers/object-caches.ts";
 import { diffJson, type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";
@@ -148,7 +149,9 @@ export class ServiceRouter {
     const services = this.#services.listBy("namespace", namespace);
     const selectors = services.map((service) => planServiceSelector(vm, service));
     const ended = vmis.filter(isFinal).map(({ metadata }) => metadata.uid);
-    const routed = vmis.some(hasPodNetwork) ? pods.filter(({ metadata }) => metadata.namespace === namespace) : [];
+    const routed = vmis.some(({ spec }) => hasPodNetwork(spec))
+      ? pods.filter(({ metadata }) => metadata.namespace === namespace)
+      : [];
     return [
       ...routed.map((pod) => {
         const hasEnded = ended.includes(pod.metadata.labels?.[CREATED_BY_LABEL]);
@@ -213,8 +216,6 @@ function encodeOpenGate(pod: KubeObject): Json {
 const listGuests = ({ metadata }: Named): readonly string[] => [metadata.labels?.[GUEST_LABEL] ?? []].flat();
 
 const listNamespaces = ({ metadata }: Named): readonly string[] => [metadata.namespace ?? ""];
-
-const hasPodNetwork = ({ spec }: Vmi): boolean => readObjects(spec, "networks").some(({ pod }) => pod !== undefined);
 
 const readCondition = (pod: KubeObject, wanted: string): unknown =>
   readObjects(pod, "status", "conditions").find(({ type }) => type === wanted)?.["status"];

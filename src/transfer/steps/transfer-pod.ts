@@ -3,6 +3,7 @@
  * token and without a port. Its name is made from the volume's, so that a command that was broken off finds it again.
  */
 import { setTimeout as sleep } from "node:timers/promises";
+import { CONTAINER_SECURITY, VOLUME_POD_SECURITY } from "../../cluster/core/objects/security-contexts.ts";
 import { readObjects, readPath, readText } from "../../lib/json-merge.ts";
 import { sha256 } from "../../lib/sha.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";
@@ -27,8 +28,6 @@ export type TransferPod = {
 
 const CONTAINER = "volume";
 const PROGRAM = ["node", "src/main/volume.ts"];
-/** The user of virt-launcher and CDI. QEMU must be able to open what the pod writes. */
-const QEMU_USER = 107;
 const MOUNT_PATH = "/volume";
 const DEVICE_PATH = "/dev/volume";
 const START_MS_MAX = 10 * 60_000;
@@ -56,13 +55,7 @@ export function buildTransferPod({ volume, access, image, node }: TransferPod, p
       ...(pullSecret === undefined ? {} : { imagePullSecrets: [{ name: pullSecret }] }),
       terminationGracePeriodSeconds: 1,
       ...(node === undefined ? {} : { nodeSelector: { "kubernetes.io/hostname": node } }),
-      securityContext: {
-        runAsNonRoot: true,
-        runAsUser: QEMU_USER,
-        runAsGroup: QEMU_USER,
-        fsGroup: QEMU_USER,
-        seccompProfile: { type: "RuntimeDefault" },
-      },
+      securityContext: VOLUME_POD_SECURITY,
       containers: [
         {
           name: CONTAINER,
@@ -70,11 +63,7 @@ export function buildTransferPod({ volume, access, image, node }: TransferPod, p
           imagePullPolicy: "IfNotPresent",
           command: [...PROGRAM, "hold"],
           resources: { requests: { cpu: "100m", memory: "128Mi" }, limits: { memory: "512Mi" } },
-          securityContext: {
-            allowPrivilegeEscalation: false,
-            readOnlyRootFilesystem: true,
-            capabilities: { drop: ["ALL"] },
-          },
+          securityContext: CONTAINER_SECURITY,
           volumeMounts: [
             { name: "scratch", mountPath: "/tmp" },
             ...(isBlock ? [] : [{ name: "volume", mountPath: MOUNT_PATH, readOnly }]),

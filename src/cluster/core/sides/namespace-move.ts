@@ -9,9 +9,9 @@
  * Each step follows from the objects, so nothing is stored that an earlier operator would have to understand.
  */
 import { sideName } from "../../../api/guest-names.ts";
+import { hasPodNetwork } from "../../../api/network-obstacles.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
-import { readObjects } from "../../../lib/json-merge.ts";
 import { isMaintained, type PairSide, type PairView, peerOf } from "../guest/pair-view.ts";
 import { type Action, deleteInstance, type Observed } from "../guest/plan-types.ts";
 import { isFinal, isGoing, REVISION_LABEL, VERSION_LABEL, type Vmi } from "../objects/cluster-objects.ts";
@@ -103,21 +103,20 @@ function findMoveObstacle(observed: Observed, view: PairView, { old, successor }
   if (drained !== undefined) {
     return `waiting for the end of the maintenance of ${drained.node}`;
   }
-  return view.primary === old && usesPodNetwork(observed, view)
+  return view.primary === old && groupHasPodNetwork(observed, view)
     ? "a switchover breaks connections on the pod network, so start it yourself: " +
         `kubectl twinrun switchover ${metadata.name} -n ${metadata.namespace ?? ""}`
     : undefined;
 }
 
 /** The VM's group counts too, because it follows a switchover. */
-function usesPodNetwork(observed: Observed, { pair }: PairView): boolean {
+function groupHasPodNetwork(observed: Observed, { pair }: PairView): boolean {
   const { group } = observed.protectedVm.spec.failover;
   const members =
     group === undefined ? [] : observed.neighbours.filter((each) => each.protectedVm.spec?.failover?.group === group);
   return [pair, ...members.map((member) => member.pair)]
     .flatMap((each) => each?.spec?.sides ?? [])
-    .flatMap(({ vmi }) => readObjects(observed.findVmi(vmi)?.spec, "networks"))
-    .some((network) => network["pod"] !== undefined);
+    .some(({ vmi }) => hasPodNetwork(observed.findVmi(vmi)?.spec));
 }
 
 function planProtected(subject: Subject, view: PairView, { old, successor }: Replicas): NamespaceMove {

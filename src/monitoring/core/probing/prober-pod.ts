@@ -6,6 +6,7 @@
  * goes with the last of them, and `kubectl drain` finds a controller. The chart's policy prober-pods.yaml refuses any other shape.
  */
 import { type ObjectMeta, type OwnerReference } from "../../../api/object-meta.ts";
+import { CONTAINER_SECURITY } from "../../../cluster/core/objects/security-contexts.ts";
 import { PROBER_PORT } from "../../api/prober-protocol.ts";
 import { type ProberSettings } from "../../api/prober-settings.ts";
 import { type Json } from "../../../lib/json-merge.ts";
@@ -139,7 +140,7 @@ const encodeProberContainer = ({ image, pullPolicy, resources }: ProberSettings)
   startupProbe: { tcpSocket: { port: PROBER_PORT }, periodSeconds: 2, failureThreshold: 150 },
   terminationMessagePolicy: "FallbackToLogsOnError",
   resources,
-  securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: ["ALL"] } },
+  securityContext: CONTAINER_SECURITY,
   volumeMounts: [
     { name: "tls", mountPath: TLS_DIRECTORY, readOnly: true },
     { name: "credentials", mountPath: CREDENTIALS_DIRECTORY, readOnly: true },

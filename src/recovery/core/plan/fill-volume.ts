@@ -9,6 +9,7 @@
  */
 import { type ProtectedVmSpec } from "../../../api/protected-vm.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
+import { CONTAINER_SECURITY, VOLUME_POD_SECURITY } from "../../../cluster/core/objects/security-contexts.ts";
 import { readText } from "../../../lib/json-merge.ts";
 import {
   type Claim,
@@ -54,8 +55,6 @@ export type FillSpec = {
 
 /** How long a failed pod stays, so that its log can be read, before the next attempt. */
 const RETRY_MS = 30_000;
-/** The user of virt-launcher and CDI. QEMU must be able to open what the pod writes. */
-const QEMU_USER = 107;
 
 type Seen = {
   /** The name of the claim that is filled, and of the pod that fills it. */
@@ -254,13 +253,7 @@ function encodeFiller(name: ObjectName, wish: FillSpec): ClusterObject {
       automountServiceAccountToken: false,
       terminationGracePeriodSeconds: 1,
       imagePullSecrets: site.pullSecrets.map((secret) => ({ name: secret })),
-      securityContext: {
-        runAsNonRoot: true,
-        runAsUser: QEMU_USER,
-        runAsGroup: QEMU_USER,
-        fsGroup: QEMU_USER,
-        seccompProfile: { type: "RuntimeDefault" },
-      },
+      securityContext: VOLUME_POD_SECURITY,
       affinity: {
         nodeAffinity: {
           requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms: [requirement(hostnames)] },
@@ -277,11 +270,7 @@ function encodeFiller(name: ObjectName, wish: FillSpec): ClusterObject {
           command: listFillCommand(wish),
           terminationMessagePolicy: "FallbackToLogsOnError",
           resources: { requests: { cpu: "100m", memory: "128Mi" }, limits: { memory: "512Mi" } },
-          securityContext: {
-            allowPrivilegeEscalation: false,
-            readOnlyRootFilesystem: true,
-            capabilities: { drop: ["ALL"] },
-          },
+          securityContext: CONTAINER_SECURITY,
           volumeMounts: [
             { name: "volume", mountPath: "/volume" },
             { name: "tls", mountPath: "/etc/twinrun/tls", readOnly: true },
