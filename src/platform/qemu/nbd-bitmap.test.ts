@@ -10,8 +10,9 @@ import { readBitmap } from "./nbd-bitmap.ts";
 
 const exported = { name: "disk", context: "qemu:dirty-bitmap:written", bytes: 0x3_0000 };
 const fromHex = (digits: string): Buffer => Buffer.from(digits.replaceAll(" ", ""), "hex");
-/** All that a server says: its greeting, its answers to three options, and three extents of which the second is dirty. */
-const answers = Buffer.concat([
+const REQUEST_MAGIC = fromHex("25609513");
+/** The server's greeting and its replies to three options. */
+const handshake = Buffer.concat([
   Buffer.from("NBDMAGICIHAVEOPT"),
   fromHex("0003"),
   fromHex("0003e889045565a9 00000008 00000001 00000000"),
@@ -20,7 +21,10 @@ const answers = Buffer.concat([
   fromHex("0003e889045565a9 0000000a 00000001 00000000"),
   fromHex("0003e889045565a9 00000007 00000003 0000000c 0000 0000000000030000 0003"),
   fromHex("0003e889045565a9 00000007 00000001 00000000"),
-  fromHex("668e33ef 0001 0005 0000000000000000 0000001c 00000002"),
+]);
+/** The reply to the first request: three extents, of which the second is dirty. */
+const status = Buffer.concat([
+  fromHex("668e33ef 0001 0005 0000000000000001 0000001c 00000002"),
   fromHex("00010000 00000000 00010000 00000001 00010000 00000000"),
 ]);
 
@@ -36,35 +40,50 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-/** Returns the path of a server that says `bytes` in pieces of `pieceBytes`, and then ends the connection. */
-async function serve(bytes: Buffer, pieceBytes: number): Promise<string> {
+/** Returns the path of a server that writes `pieceBytes` at a time, and closes the connection after its `reply` to a request. */
+async function serve(reply: Buffer, pieceBytes: number): Promise<string> {
   const path = join(directory, "nbd.sock");
   server = createServer((socket) => {
-    socket.on("error", () => undefined).resume();
-    void (async () => {
+    socket.on("error", () => undefined);
+    const send = async (bytes: Buffer): Promise<void> => {
       for (let at = 0; at < bytes.length; at += pieceBytes) {
         socket.write(bytes.subarray(at, at + pieceBytes));
         await sleep(1);
       }
-      socket.end();
-    })();
+    };
+    void send(handshake);
+    socket.on("data", (chunk: Buffer) => {
+      if (chunk.includes(REQUEST_MAGIC)) {
+        void send(reply).then(() => socket.end());
+      }
+    });
   }).listen(path);
   await once(server, "listening");
   return path;
 }
 
 // QEMU writes the head of a reply and its parts one by one, so on a busy host the client finds half of a reply.
-test.each([answers.length, 19, 1])(
+test.each([handshake.length, 19, 1])(
   "answers that come in pieces of %i bytes give the same extents",
   async (pieceBytes) => {
-    const extents = await readBitmap(await serve(answers, pieceBytes), exported);
-    expect(extents).toEqual([{ offset: 0x1_0000, bytes: 0x1_0000, isDirty: true }]);
+    const extents = await readBitmap(await serve(status, pieceBytes), exported);
+    expect(extents).toEqual([{ offset: 0x1_0000, bytes: 0x1_0000, flags: 1 }]);
   },
 );
 
 test("a connection that ends within an answer is a failure that says so", async () => {
-  await expect(readBitmap(await serve(answers.subarray(0, -3), 19), exported)).rejects.toMatchObject({
+  await expect(readBitmap(await serve(status.subarray(0, -3), 19), exported)).rejects.toMatchObject({
     detail: { code: "BitmapNotRead", reason: textWith() },
+  });
+});
+
+test.each([
+  ["an error", "668e33ef 0001 8001 0000000000000001 00000006 00000016 0000"],
+  ["a truncated error", "668e33ef 0001 8001 0000000000000001 00000001 00"],
+  ["no extents", "668e33ef 0001 0000 0000000000000001 00000000"],
+])("a reply with %s is a failure, not a clean bitmap", async (_what, reply) => {
+  await expect(readBitmap(await serve(fromHex(reply), handshake.length), exported)).rejects.toMatchObject({
+    detail: { code: "BitmapNotRead" },
   });
 });
 

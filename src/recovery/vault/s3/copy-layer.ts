@@ -13,8 +13,8 @@ import { writeSize } from "../../../lib/size.ts";
 import { syncPath } from "../../../platform/linux/atomic-file.ts";
 import { type DiskPart, joinParts, splitParts } from "../store/disk-parts.ts";
 import { FreeSpace } from "../store/free-space.ts";
+import { type LayerClient } from "../store/layer-client.ts";
 import { LayerMaker, nameBacking } from "../store/layer-file.ts";
-import { type NbdClient } from "../store/nbd-client.ts";
 import { StorageDaemon } from "../store/storage-daemon.ts";
 import { CopyFailure } from "./copy-failure.ts";
 import { type CopiedLayer, type CopyPart } from "./copy-plan.ts";
@@ -120,7 +120,7 @@ async function assertRoom(
 
 async function copyGrains(
   place: LayerPlace,
-  { part, client }: { readonly part: CopyPart; readonly client: NbdClient },
+  { part, client }: { readonly part: CopyPart; readonly client: LayerClient },
   grains: readonly DiskPart[],
 ): Promise<void> {
   await readRuns(place, part, grains, async ({ offset, bytes, data }) => {

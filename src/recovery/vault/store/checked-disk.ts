@@ -6,11 +6,12 @@
  */
 import { open } from "node:fs/promises";
 import { present } from "../../../lib/assert.ts";
+import { NBD_REQUEST_BYTES_MAX } from "../../../platform/qemu/nbd-client.ts";
 import { HASH_BYTES } from "../../core/wire/vault-wire.ts";
 import { checksumFile, decodeChecksums, findHashes } from "./checksums.ts";
 import { clipParts, type DiskPart, listUnits, splitParts, subtractParts } from "./disk-parts.ts";
 import { ignoreMissing } from "./durable-files.ts";
-import { NBD_REQUEST_BYTES_MAX, type NbdClient } from "./nbd-client.ts";
+import { type LayerClient } from "./layer-client.ts";
 import { HASHED_BYTES, hashStoredGranule, hashParts } from "./open-disk.ts";
 import { type LayerExport, type StoreLayers } from "./store-layers.ts";
 import { describePart, type DiskVersion, type DamageFinding, isUnreadable } from "./verification.ts";
@@ -20,7 +21,7 @@ export type CheckedDiskParts = {
   readonly layers: StoreLayers;
   /** The disk at each point up to the one that is read, the oldest first. None of them may be merged meanwhile. */
   readonly versions: readonly DiskVersion[];
-  readonly client: NbdClient;
+  readonly client: LayerClient;
   /** How many files `client` shows above the point. */
   readonly overlaysCount: number;
   readonly onDamage: (finding: DamageFinding) => Promise<never>;

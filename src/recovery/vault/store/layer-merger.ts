@@ -10,8 +10,8 @@ import { ChainMap, type TableCache } from "./chain-map.ts";
 import { type DiskPart, subtractParts } from "./disk-parts.ts";
 import { type FreeSpace } from "./free-space.ts";
 import { type LayerMerge } from "./layer-chains.ts";
+import { type LayerClient } from "./layer-client.ts";
 import { CLUSTER_BYTES, TABLE_SLICE_BYTES } from "./layer-tables.ts";
-import { type NbdClient } from "./nbd-client.ts";
 import { OpenDisk } from "./open-disk.ts";
 import { type StorageDaemon } from "./storage-daemon.ts";
 
@@ -80,7 +80,7 @@ export class LayerMerger {
     }
   }
 
-  async #copyRegions(plan: LayerMerge, from: NbdClient, into: OpenDisk, control: MergeControl): Promise<void> {
+  async #copyRegions(plan: LayerMerge, from: LayerClient, into: OpenDisk, control: MergeControl): Promise<void> {
     const merged = plan.merged.join();
     const resumed = this.#resumeAt.get(plan.base);
     // A merge that changes one of these layers also outdates the progress of merges that read it.

@@ -1,8 +1,9 @@
 /** A disk of the guest as a courier or a merge writes it: one writable layer over all below it. */
 import { createHash } from "node:crypto";
+import { NBD_REQUEST_BYTES_MAX } from "../../../platform/qemu/nbd-client.ts";
 import { clipParts, type DiskPart, listUnits, splitParts, subtractParts } from "./disk-parts.ts";
+import { type LayerClient } from "./layer-client.ts";
 import { CLUSTER_BYTES, SLICE_SPAN_BYTES } from "./layer-tables.ts";
-import { type NbdClient, NBD_REQUEST_BYTES_MAX } from "./nbd-client.ts";
 import { OrderedWrites } from "./ordered-writes.ts";
 import { HASH_BYTES, SECTOR_BYTES } from "../../core/wire/vault-wire.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
@@ -24,10 +25,10 @@ export class OpenDisk {
   readonly bytes: number;
   readonly chain: number;
   readonly writes = new OrderedWrites();
-  readonly client: NbdClient;
+  readonly client: LayerClient;
   readonly #changedSlices = new Set<number>();
 
-  constructor({ id, chain }: { readonly id: string; readonly chain: number }, client: NbdClient) {
+  constructor({ id, chain }: { readonly id: string; readonly chain: number }, client: LayerClient) {
     this.id = id;
     this.bytes = client.bytes;
     this.chain = chain;
@@ -51,7 +52,7 @@ export class OpenDisk {
   }
 
   /** Copies these parts of another disk, and returns their total size in bytes. Holes are not read. */
-  async copy(from: NbdClient, parts: readonly DiskPart[], onProgress?: () => Promise<void>): Promise<number> {
+  async copy(from: LayerClient, parts: readonly DiskPart[], onProgress?: () => Promise<void>): Promise<number> {
     const [first, last] = [parts[0], parts.at(-1)];
     if (first === undefined || last === undefined) {
       return 0;
@@ -133,7 +134,7 @@ export function* splitZeros(zeros: DiskPart): Generator<DiskPart & { readonly ta
 /** Hashes `count` granules, or fewer if the disk ends before them. */
 export async function hashDiskGranules(
   disk: { readonly id: string; readonly bytes: number },
-  client: NbdClient,
+  client: LayerClient,
   firstGranule: number,
   count: number,
 ): Promise<Buffer> {
@@ -144,7 +145,7 @@ export async function hashDiskGranules(
 }
 
 /** Returns 16 bytes of hash for each granule. The last granule may be shorter than the others. */
-export async function hashParts(client: NbdClient, offset: number, bytes: number): Promise<Buffer> {
+export async function hashParts(client: LayerClient, offset: number, bytes: number): Promise<Buffer> {
   const hashes = Buffer.alloc(Math.ceil(bytes / HASHED_BYTES) * HASH_BYTES);
   const range = { offset, bytes };
   const filled = bytes > READ_BYTES ? clipParts(await client.map.listData(range), range, HASHED_BYTES) : [range];

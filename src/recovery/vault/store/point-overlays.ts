@@ -1,11 +1,11 @@
 /** Overlays of a recovery point: creates the files that a VM runs on at the vault, and imports its writes into the next point. */
 import { mkdir } from "node:fs/promises";
 import { resolve } from "node:path";
+import { NBD_REQUEST_BYTES_MAX } from "../../../platform/qemu/nbd-client.ts";
 import { type DiskPart, joinParts, splitParts } from "./disk-parts.ts";
 import { listChangedParts } from "./changed-parts.ts";
 import { isFile } from "./durable-files.ts";
 import { parseLayerFile } from "./layer-file.ts";
-import { NBD_REQUEST_BYTES_MAX } from "./nbd-client.ts";
 import { type OpenDisk } from "./open-disk.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 import { type PointOverlay, type WrittenOverlays } from "./overlay-files.ts";

@@ -1,10 +1,10 @@
 /** Reader of a stored recovery point. It validates data against the checksums and reports any damage. */
+import { NBD_REQUEST_BYTES_MAX } from "../../../platform/qemu/nbd-client.ts";
 import { type DiskPart } from "./disk-parts.ts";
 import { listChangedParts } from "./changed-parts.ts";
 import { type Housekeeping } from "./compaction.ts";
 import { type StoredDisk } from "./stored-point.ts";
 import { parseLayerFile } from "./layer-file.ts";
-import { NBD_REQUEST_BYTES_MAX } from "./nbd-client.ts";
 import { checkRange, hashDiskGranules } from "./open-disk.ts";
 import { type PointFiles } from "./point-files.ts";
 import { type PointManifest } from "./point-manifest.ts";

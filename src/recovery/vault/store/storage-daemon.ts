@@ -8,15 +8,17 @@
 import { type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { type FileHandle } from "node:fs/promises";
+import { createConnection } from "node:net";
 import { join } from "node:path";
 import { syncPath } from "../../../platform/linux/atomic-file.ts";
+import { NbdClient } from "../../../platform/qemu/nbd-client.ts";
 import { type QmpClient, type QmpEvent } from "../../../platform/qemu/qmp-client.ts";
 import { type ChainMap } from "./chain-map.ts";
 import { PATIENT, socketPath, startDaemon, type StartedDaemon } from "./daemon-start.ts";
 import { type LayerMerge } from "./layer-chains.ts";
+import { LayerClient } from "./layer-client.ts";
 import { KEY_ID, nameBacking } from "./layer-file.ts";
 import { TABLE_SLICE_BYTES } from "./layer-tables.ts";
-import { NbdClient } from "./nbd-client.ts";
 import { RequestGate } from "./request-gate.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 
@@ -122,17 +124,18 @@ export class StorageDaemon {
   }
 
   /** An export of the open layer stays that of the open layer, whichever that is. */
-  async exportLayer(file: string, name: string, isWritable: boolean, map?: ChainMap): Promise<NbdClient> {
+  async exportLayer(file: string, name: string, isWritable: boolean, map?: ChainMap): Promise<LayerClient> {
     await this.#qmp.execute(
       "block-export-add",
       { id: name, type: "nbd", "node-name": nodeOf(file), name, writable: isWritable },
       PATIENT,
     );
-    return NbdClient.connect(socketPath(this.#folder, NBD_SOCKET), name, this.#gate, map);
+    const socket = createConnection({ path: socketPath(this.#folder, NBD_SOCKET) });
+    return new LayerClient(await NbdClient.open(socket, { name, server: "the storage daemon" }), this.#gate, map);
   }
 
   /** Resolves when the layer is free again. */
-  async endExport(name: string, client: NbdClient): Promise<void> {
+  async endExport(name: string, client: LayerClient): Promise<void> {
     client.close();
     const gone = this.#awaitEvent(({ event, data }) => event === "BLOCK_EXPORT_DELETED" && data["id"] === name);
     await this.#qmp.execute("block-export-del", { id: name, mode: "hard" }, PATIENT);

@@ -1,6 +1,6 @@
 /** Translation of errors from the file system and the storage daemon into a VaultStoreFailure. */
+import { NbdFailure } from "../../../platform/qemu/nbd-client.ts";
 import { QmpFailure } from "../../../platform/qemu/qmp-failure.ts";
-import { NbdFailure } from "./nbd-client.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
 
 const NO_SPACE = 28;

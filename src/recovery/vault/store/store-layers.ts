@@ -8,9 +8,9 @@ import { QmpFailure } from "../../../platform/qemu/qmp-failure.ts";
 import { ChainMap, TableCache } from "./chain-map.ts";
 import { ignoreMissing, removeDurably } from "./durable-files.ts";
 import { type ArrangedLayers, type LayerDrop, type LayerMerge, planMerge } from "./layer-chains.ts";
+import { type LayerClient } from "./layer-client.ts";
 import { layerFile, LayerMaker, markVolatile, nameBacking, parseLayerFile, readLayerHeader } from "./layer-file.ts";
 import { LayerMerger, type MergeControl } from "./layer-merger.ts";
-import { type NbdClient } from "./nbd-client.ts";
 import { OpenDisk } from "./open-disk.ts";
 import { type CurrentDisk, type PointManifest } from "./point-manifest.ts";
 import { type LayerOpening, type PassStep, type StorageDaemon } from "./storage-daemon.ts";
@@ -32,7 +32,7 @@ type Row = {
   /** Of the whole chain, including the open layer. */
   readonly map: ChainMap;
 };
-export type LayerExport = { readonly client: NbdClient; readonly end: () => Promise<void> };
+export type LayerExport = { readonly client: LayerClient; readonly end: () => Promise<void> };
 export type WriteHold = { readonly reached: Promise<unknown>; readonly release: () => void };
 export type LayersOptions = {
   readonly directory: string;

@@ -4,8 +4,9 @@
  * Of each point only what it changed is read: the rest is in older ones, which are read as well. A point that has no hashes yet
  * (see early-hashing.ts) gets them for the next time; what cannot be read at all is seen at once.
  */
+import { NbdFailure } from "../../../platform/qemu/nbd-client.ts";
+import { type LayerClient } from "./layer-client.ts";
 import { parseLayerFile } from "./layer-file.ts";
-import { type NbdClient, NbdFailure } from "./nbd-client.ts";
 import { checksumFile, type GranuleHashes, readChecksums, writeChecksums } from "./checksums.ts";
 import { isFile, removeDurably } from "./durable-files.ts";
 import { HASHED_BYTES, hashParts } from "./open-disk.ts";
@@ -41,7 +42,7 @@ export type DamageFinding = {
 };
 
 type Reading = {
-  readonly client: NbdClient;
+  readonly client: LayerClient;
   readonly bytes: number;
   /** Called with the number of bytes of each part that was read. */
   readonly count: (bytes: number) => void;

@@ -1,17 +1,13 @@
 /**
- * Reads and writes one export of a qemu-storage-daemon over a unix socket.
+ * NBD client for one export of QEMU or qemu-storage-daemon.
  *
- * Protocol: fixed newstyle handshake with GO and structured replies, so that holes are told and not sent
+ * Protocol: fixed newstyle handshake with GO and structured replies, so that holes are not sent as data
  * (https://github.com/NetworkBlockDevice/nbd/blob/master/doc/proto.md). Requests are carried out concurrently, in any
  * order, so a caller that writes to the same place twice has to wait for the first answer. QEMU carries out 16 of them
  * at a time and leaves the others in the socket.
  */
-import { connect as connectSocket, type Socket } from "node:net";
-import { present } from "../../../lib/assert.ts";
-import { Failure } from "../../../lib/failure.ts";
-import { type ChainMap } from "./chain-map.ts";
-import { type DiskPart, splitParts } from "./disk-parts.ts";
-import { type RequestGate } from "./request-gate.ts";
+import { type Socket } from "node:net";
+import { Failure, messageOf } from "../../lib/failure.ts";
 
 export type NbdFailureDetail = { readonly code: "NbdFailed"; readonly errno: number };
 /** `errno` is the server's answer, or 0 where the connection ended. */
@@ -27,34 +23,40 @@ export const NBD_REQUEST_BYTES_MAX = 32 * 1024 * 1024;
 const GREETING_BYTES = 18;
 const IHAVEOPT = Buffer.from("IHAVEOPT", "latin1");
 const CLIENT_FLAGS = 1 | 2; // FIXED_NEWSTYLE, NO_ZEROES
-const OPTION = { go: 7, structuredReply: 8 } as const;
+const OPTION = { go: 7, structuredReply: 8, setMetaContext: 10 } as const;
 const OPTION_REPLY = { ack: 1, info: 3 } as const;
 const OPTION_ERRORS = 0x80000000;
-const REQUEST = { read: 0, write: 1, disconnect: 2, flush: 3, writeZeroes: 6 } as const;
+const REQUEST = { read: 0, write: 1, disconnect: 2, flush: 3, writeZeroes: 6, blockStatus: 7 } as const;
 const REQUEST_MAGIC = 0x25609513;
 const SIMPLE_REPLY_MAGIC = 0x67446698;
 const STRUCTURED_REPLY_MAGIC = 0x668e33ef;
-const CHUNK = { data: 1, hole: 2 } as const;
+const CHUNK = { data: 1, hole: 2, blockStatus: 5 } as const;
 const CHUNK_ERRORS = 0x8000;
 const DONE_FLAG = 1;
-/** The size limit of requests without data; the protocol allows 4 GiB. */
-const RANGE_BYTES_MAX = 1024 * 1024 * 1024;
-/** Only larger reads consult the map first: small ones are mostly of data. */
-const UNMAPPED_BYTES_MAX = 1024 * 1024;
+
+type ExportOptions = {
+  readonly name: string;
+  /** The server's name in error messages. */
+  readonly server: string;
+  /** The metadata context for {@link NbdClient.readStatus}, such as `qemu:dirty-bitmap:NAME`. */
+  readonly context?: string;
+};
+type ByteRange = { readonly offset: number; readonly bytes: number };
+/** The metadata context defines the meaning of `flags`. */
+export type NbdExtent = ByteRange & { readonly flags: number };
 
 /** Bytes that come next, and what is expected after them. */
 type Part = { readonly buffer: Buffer; readonly then: (buffer: Buffer) => Part };
-type Answer = { data?: Buffer; errno?: number; problem?: string };
-type Pending = DiskPart & {
-  readonly answer: Answer;
-  readonly resolve: (answer: Answer) => void;
+type Reply = { data?: Buffer; status?: Buffer; errno?: number; problem?: string };
+type Pending = ByteRange & {
+  readonly reply: Reply;
+  readonly resolve: (reply: Reply) => void;
   readonly reject: (error: Error) => void;
 };
 
 export class NbdClient {
-  readonly #gate: RequestGate;
-  readonly #map: ChainMap | undefined;
-  #socket: Socket;
+  readonly #server: string;
+  readonly #socket: Socket;
   #part: Part;
   #filled = 0;
   #bytes = 0;
@@ -64,31 +66,34 @@ export class NbdClient {
   #isGathering = false;
   #opened: { readonly resolve: () => void; readonly reject: (error: Error) => void } | undefined;
 
-  private constructor(socket: Socket, name: string, gate: RequestGate, map: ChainMap | undefined) {
-    this.#map = map;
-    this.#gate = gate;
+  private constructor(socket: Socket, options: ExportOptions) {
+    this.#server = options.server;
     this.#socket = socket;
     this.#part = {
       buffer: Buffer.alloc(GREETING_BYTES),
       then: () => {
-        this.#socket.write(encodeOptions(name));
+        this.#socket.write(encodeOptions(options));
         return this.#optionReply();
       },
     };
     socket.on("data", (chunk: Buffer) => {
-      this.#take(chunk);
+      try {
+        this.#take(chunk);
+      } catch (error) {
+        this.#fail(`${this.#server} sent a malformed reply: ${messageOf(error)}`);
+      }
     });
     socket.on("error", (error) => {
       this.#fail(error.message);
     });
     socket.on("close", () => {
-      this.#fail("the storage daemon closed the connection");
+      this.#fail(`${this.#server} closed the connection`);
     });
   }
 
-  /** Every request passes `gate`. An export that is only written needs no `map`. */
-  static async connect(path: string, name: string, gate: RequestGate, map?: ChainMap): Promise<NbdClient> {
-    const client = new NbdClient(connectSocket({ path }), name, gate, map);
+  /** Performs the handshake on `socket`, which may still be connecting. */
+  static async open(socket: Socket, options: ExportOptions): Promise<NbdClient> {
+    const client = new NbdClient(socket, options);
     await new Promise<void>((resolve, reject) => {
       client.#opened = { resolve, reject };
     });
@@ -100,44 +105,42 @@ export class NbdClient {
     return this.#bytes;
   }
 
-  /** Where the export's layers hold something. */
-  get map(): ChainMap {
-    return present(this.#map, "an export that is listed has a map");
+  get isOpen(): boolean {
+    return this.#end === undefined;
   }
 
-  /** The data must not change before the answer. */
+  /** The data must not change until the write completes. */
   async write(offset: number, data: Buffer): Promise<void> {
-    this.#map?.noteWrite({ offset, bytes: data.length });
-    await this.#ask(REQUEST.write, { offset, bytes: data.length }, data);
+    await this.#send(REQUEST.write, { offset, bytes: data.length }, data);
   }
 
-  async zero(offset: number, bytes: number): Promise<void> {
-    for (const part of splitParts({ offset, bytes }, RANGE_BYTES_MAX)) {
-      await this.#ask(REQUEST.writeZeroes, part);
-    }
+  async zero(range: ByteRange): Promise<void> {
+    await this.#send(REQUEST.writeZeroes, range);
   }
 
-  /** Resolves with "zeros" if the whole part is a hole. */
-  async read(offset: number, bytes: number): Promise<Buffer | "zeros"> {
-    if (
-      bytes > UNMAPPED_BYTES_MAX &&
-      (await this.#map?.listData({ offset, bytes }))?.length === 0 &&
-      this.#end === undefined
-    ) {
-      return "zeros";
-    }
-    const { data } = await this.#ask(REQUEST.read, { offset, bytes });
-    return data ?? "zeros";
+  /** Resolves with "zeros" if the whole range is a hole. */
+  async read(range: ByteRange): Promise<Buffer | "zeros"> {
+    return (await this.#send(REQUEST.read, range)).data ?? "zeros";
   }
 
-  /** When it has resolved, everything that was answered before is in the file, and synced unless the layer is volatile. */
   async flush(): Promise<void> {
-    await this.#ask(REQUEST.flush, { offset: 0, bytes: 0 });
+    await this.#send(REQUEST.flush, { offset: 0, bytes: 0 });
   }
 
-  /** What the uppermost `layersCount` layers hold, in order; the first of them is the export's own. */
-  listAllocated(part: DiskPart, layersCount = 1): Promise<readonly DiskPart[]> {
-    return this.map.listAllocated(part, layersCount);
+  /** Returns at least one extent. They are consecutive from the start of the range, and may end before the range does. */
+  async readStatus(range: ByteRange): Promise<readonly NbdExtent[]> {
+    const { status = Buffer.alloc(0) } = await this.#send(REQUEST.blockStatus, range);
+    const extents: NbdExtent[] = [];
+    // The first four bytes identify the metadata context.
+    for (let at = 4, { offset } = range; at < status.length; at += 8) {
+      const bytes = status.readUInt32BE(at);
+      extents.push({ offset, bytes, flags: status.readUInt32BE(at + 4) });
+      offset += bytes;
+    }
+    if (extents.length === 0) {
+      throw new NbdFailure(0, `${this.#server} sent no block status`);
+    }
+    return extents;
   }
 
   close(): void {
@@ -148,18 +151,14 @@ export class NbdClient {
     }
   }
 
-  #ask(type: number, part: DiskPart, data?: Buffer): Promise<Answer> {
-    return this.#gate.pass(() => this.#send(type, part, data));
-  }
-
-  #send(type: number, { offset, bytes }: DiskPart, data?: Buffer): Promise<Answer> {
+  #send(type: number, { offset, bytes }: ByteRange, data?: Buffer): Promise<Reply> {
     return new Promise((resolve, reject) => {
       if (this.#end !== undefined) {
         reject(this.#end);
         return;
       }
       const handle = this.#nextHandle++;
-      this.#pending.set(handle, { offset, bytes, answer: {}, resolve, reject });
+      this.#pending.set(handle, { offset, bytes, reply: {}, resolve, reject });
       this.#gather();
       this.#socket.write(encodeRequest(type, handle, { offset, bytes }));
       if (data !== undefined) {
@@ -206,7 +205,7 @@ export class NbdClient {
 
   #takeOptionReply(option: number, type: number, payload: Buffer): Part {
     if (type >= OPTION_ERRORS) {
-      this.#fail(`the storage daemon refused the export: ${payload.toString("utf8")}`);
+      this.#fail(`${this.#server} refused the export: ${payload.toString("utf8")}`);
     } else if (option === OPTION.go && type === OPTION_REPLY.info && payload.readUInt16BE(0) === 0) {
       this.#bytes = Number(payload.readBigUInt64BE(2));
     } else if (option === OPTION.go && type === OPTION_REPLY.ack) {
@@ -227,7 +226,7 @@ export class NbdClient {
           return this.#settle(handle, errno === 0 ? undefined : errno);
         }
         if (magic !== STRUCTURED_REPLY_MAGIC) {
-          this.#fail("the storage daemon sent what is no answer");
+          this.#fail(`${this.#server} sent what is no answer`);
           return this.#reply();
         }
         const [flags, type] = [head.readUInt16BE(4), head.readUInt16BE(6)];
@@ -242,7 +241,7 @@ export class NbdClient {
   #chunk(head: { readonly flags: number; readonly type: number; readonly handle: number }, length: number): Part {
     const pending = this.#pending.get(head.handle);
     if (pending === undefined) {
-      this.#fail("the storage daemon answered what nobody asked");
+      this.#fail(`${this.#server} answered what nobody asked`);
       return this.#reply();
     }
     const next = (errno?: number): Part =>
@@ -253,9 +252,9 @@ export class NbdClient {
         then: (place) => {
           const at = Number(place.readBigUInt64BE(0)) - pending.offset;
           // Holes are not sent, so what is around the data has to be zeros.
-          pending.answer.data ??=
+          pending.reply.data ??=
             length - 8 === pending.bytes ? Buffer.allocUnsafe(pending.bytes) : Buffer.alloc(pending.bytes);
-          return { buffer: pending.answer.data.subarray(at, at + length - 8), then: () => next() };
+          return { buffer: pending.reply.data.subarray(at, at + length - 8), then: () => next() };
         },
       };
     }
@@ -263,8 +262,10 @@ export class NbdClient {
       buffer: Buffer.alloc(length),
       then: (payload) => {
         if (head.type >= CHUNK_ERRORS) {
-          pending.answer.errno = payload.readUInt32BE(0);
-          pending.answer.problem = payload.toString("utf8", 6, 6 + payload.readUInt16BE(4));
+          pending.reply.errno = payload.readUInt32BE(0);
+          pending.reply.problem = payload.toString("utf8", 6, 6 + payload.readUInt16BE(4));
+        } else if (head.type === CHUNK.blockStatus) {
+          pending.reply.status = payload;
         }
         return next();
       },
@@ -274,12 +275,12 @@ export class NbdClient {
   #settle(handle: number, errno?: number): Part {
     const pending = this.#pending.get(handle);
     this.#pending.delete(handle);
-    const failed = errno ?? pending?.answer.errno;
+    const failed = errno ?? pending?.reply.errno;
     if (failed === undefined) {
-      pending?.resolve(pending.answer);
+      pending?.resolve(pending.reply);
     } else {
-      const problem = pending?.answer.problem === undefined ? "" : ` (${pending.answer.problem})`;
-      pending?.reject(new NbdFailure(failed, `the storage daemon answered with error ${failed}${problem}`));
+      const problem = pending?.reply.problem === undefined ? "" : ` (${pending.reply.problem})`;
+      pending?.reject(new NbdFailure(failed, `${this.#server} answered with error ${failed}${problem}`));
     }
     return this.#reply();
   }
@@ -300,7 +301,7 @@ export class NbdClient {
   }
 }
 
-function encodeRequest(type: number, handle: number, { offset, bytes }: DiskPart): Buffer {
+function encodeRequest(type: number, handle: number, { offset, bytes }: ByteRange): Buffer {
   const head = Buffer.alloc(28);
   head.writeUInt32BE(REQUEST_MAGIC, 0);
   head.writeUInt16BE(type, 6);
@@ -310,27 +311,26 @@ function encodeRequest(type: number, handle: number, { offset, bytes }: DiskPart
   return head;
 }
 
-function encodeOptions(name: string): Buffer {
-  const flags = Buffer.alloc(4);
-  flags.writeUInt32BE(CLIENT_FLAGS);
+function encodeOptions({ name, context }: ExportOptions): Buffer {
   return Buffer.concat([
-    flags,
+    encodeUint32(CLIENT_FLAGS),
     encodeOption(OPTION.structuredReply, []),
+    ...(context === undefined
+      ? []
+      : [encodeOption(OPTION.setMetaContext, [encodeText(name), encodeUint32(1), encodeText(context)])]),
     encodeOption(OPTION.go, [encodeText(name), Buffer.alloc(2)]),
   ]);
 }
 
-function encodeOption(option: number, parts: readonly Buffer[]): Buffer {
-  const payload = Buffer.concat(parts);
-  const head = Buffer.alloc(8);
-  head.writeUInt32BE(option, 0);
-  head.writeUInt32BE(payload.length, 4);
-  return Buffer.concat([IHAVEOPT, head, payload]);
-}
+const encodeOption = (option: number, parts: readonly Buffer[]): Buffer =>
+  Buffer.concat([IHAVEOPT, encodeUint32(option), withLength(Buffer.concat(parts))]);
 
-function encodeText(text: string): Buffer {
-  const bytes = Buffer.from(text, "utf8");
-  const length = Buffer.alloc(4);
-  length.writeUInt32BE(bytes.length);
-  return Buffer.concat([length, bytes]);
+const encodeText = (text: string): Buffer => withLength(Buffer.from(text));
+
+const withLength = (bytes: Buffer): Buffer => Buffer.concat([encodeUint32(bytes.length), bytes]);
+
+function encodeUint32(value: number): Buffer {
+  const bytes = Buffer.alloc(4);
+  bytes.writeUInt32BE(value);
+  return bytes;
 }
