@@ -4,6 +4,7 @@
  * closed.
  */
 import { z } from "zod";
+import { type ObjectMeta } from "../../api/object-meta.ts";
 
 export const CHANGE_TASK_ANNOTATION = "twinrun.dev/change";
 
@@ -27,9 +28,9 @@ const changeTask = z.object({
 export type ChangeTask = z.output<typeof changeTask>;
 
 /** Returns undefined for invalid input: anyone who can edit the VirtualMachine can write the annotation. */
-export function parseChangeTask(text: string | undefined): ChangeTask | undefined {
+export function findChangeTask({ metadata }: { readonly metadata: ObjectMeta }): ChangeTask | undefined {
   try {
-    return changeTask.safeParse(JSON.parse(text ?? "")).data;
+    return changeTask.safeParse(JSON.parse(metadata.annotations?.[CHANGE_TASK_ANNOTATION] ?? "")).data;
   } catch {
     return undefined;
   }

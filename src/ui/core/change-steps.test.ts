@@ -1,13 +1,8 @@
 import { expect, test } from "@jest/globals";
 import { buildCondition, buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
 import { mergeJson } from "../../lib/json-merge.ts";
-import {
-  beginChangeTask,
-  encodeChangeTask,
-  encodeProtectionAgain,
-  findChangeStage,
-  findChangeTask,
-} from "./change-steps.ts";
+import { findChangeTask } from "../api/change-task.ts";
+import { beginChangeTask, encodeChangeTask, encodeProtectionAgain, findChangeStage } from "./change-steps.ts";
 import { encodeManifest } from "./manifests.ts";
 
 const machine = { apiVersion: "kubevirt.io/v1", kind: "VirtualMachine", metadata: { name: "web", namespace: "shop" } };

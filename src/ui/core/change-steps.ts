@@ -4,7 +4,7 @@
  *   begun --the ProtectedVM is deleted--> ending --it is gone--> unprotected --the spec is patched--> changed
  *   --a new ProtectedVM may restart it--> restarting --it runs--> protecting --its standby is in sync--> done
  */
-import { CHANGE_TASK_ANNOTATION, type ChangeTask, parseChangeTask } from "../api/change-task.ts";
+import { CHANGE_TASK_ANNOTATION, type ChangeTask } from "../api/change-task.ts";
 import { CHANGING_LABEL } from "../api/console-protocol.ts";
 import { ALLOW_RESTART_ANNOTATION } from "../../api/requests.ts";
 import { type Json, mergeJson } from "../../lib/json-merge.ts";
@@ -16,9 +16,6 @@ import { type ObjectHead } from "../../cluster/core/objects/object-views.ts";
 import { findVmCondition, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
 
 export type ChangeStage = "begun" | "ending" | "unprotected" | "changed" | "restarting" | "protecting" | "done";
-
-export const findChangeTask = ({ metadata }: ObjectHead): ChangeTask | undefined =>
-  parseChangeTask(metadata.annotations?.[CHANGE_TASK_ANNOTATION]);
 
 export function beginChangeTask({ metadata, spec = {} }: ShownVm, fields: HardwareFields): ChangeTask {
   const { name, uid = "", labels = {} } = metadata;

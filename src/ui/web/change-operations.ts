@@ -1,8 +1,8 @@
 /** Executes the steps of ui/core/change-steps.ts. Each can be retried after a partial failure. */
-import { type ChangeTask } from "../api/change-task.ts";
+import { findChangeTask, type ChangeTask } from "../api/change-task.ts";
 import { type ClusterObject } from "../../cluster/core/objects/cluster-objects.ts";
 import { readOriginalSpec } from "../../cluster/core/guest/original-spec.ts";
-import { encodeChangeTask, encodeProtectionAgain, findChangeTask } from "../core/change-steps.ts";
+import { encodeChangeTask, encodeProtectionAgain } from "../core/change-steps.ts";
 import { type HardwareChange, planHardwareChange } from "../core/hardware-change.ts";
 import { type Json, mergeJson, readObject } from "../../lib/json-merge.ts";
 import { type Known, valueOr } from "../../lib/known.ts";

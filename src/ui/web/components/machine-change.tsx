@@ -1,17 +1,11 @@
 /** Hardware change of a protected VirtualMachine: the form, followed by four steps. */
 import { type ReactNode } from "react";
-import { type ChangeTask } from "../../api/change-task.ts";
+import { findChangeTask, type ChangeTask } from "../../api/change-task.ts";
 import { GROUP } from "../../../api/custom-resource.ts";
 import { findGitTool } from "../../../cluster/core/objects/owners.ts";
 import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
 import { readOriginalSpec } from "../../../cluster/core/guest/original-spec.ts";
-import {
-  beginChangeTask,
-  type ChangeStage,
-  encodeProtectionAgain,
-  findChangeStage,
-  findChangeTask,
-} from "../../core/change-steps.ts";
+import { beginChangeTask, type ChangeStage, encodeProtectionAgain, findChangeStage } from "../../core/change-steps.ts";
 import {
   type ChangedMachine,
   findHardwareTroubles,

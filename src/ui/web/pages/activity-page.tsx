@@ -1,5 +1,5 @@
 import { type ReactNode } from "react";
-import { findChangeTask } from "../../core/change-steps.ts";
+import { findChangeTask } from "../../api/change-task.ts";
 import { toSentence } from "../../core/protection-summary.ts";
 import { type KubeEvent, type ObjectHead } from "../../../cluster/core/objects/object-views.ts";
 import { findSyncPercent, findVmCondition, type ShownVm } from "../../../cluster/core/objects/vm-views.ts";

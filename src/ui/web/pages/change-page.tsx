@@ -2,10 +2,9 @@
  * Page for changing CPUs, memory, networks and disks. Both replicas need identical hardware, so this requires a restart.
  */
 import { type ReactNode, useState } from "react";
-import { type ChangeTask } from "../../api/change-task.ts";
+import { findChangeTask, type ChangeTask } from "../../api/change-task.ts";
 import { machineNameOf } from "../../../api/recover-from.ts";
 import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
-import { findChangeTask } from "../../core/change-steps.ts";
 import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
 import { type Feed } from "../live-store.ts";
 import { useFeed, useMachine } from "../live.tsx";
