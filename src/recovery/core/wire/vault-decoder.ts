@@ -4,6 +4,7 @@
  * Every length is checked before anything is allocated for it. The first bytes that are no frame throw, and so does every later push:
  * a stream that lost its place never finds it again. Payloads of frames that were returned are valid for ever.
  */
+import { FrameSplitter } from "../../../lib/frame-splitter.ts";
 import { type Parse, parseJsonText } from "../../../lib/message-parsers.ts";
 import {
   aMessageFromVault,
@@ -26,16 +27,9 @@ import {
 
 type Header = { readonly tag: VaultFrameTag; readonly length: number };
 
-const NOTHING = new Uint8Array(0);
-
 export class VaultDecoder {
   readonly #parse: Parse<ToVault | FromVault>;
-  readonly #head = new Uint8Array(VAULT_HEADER_BYTES);
-  #headFilled = 0;
-  #header: Header | undefined;
-  #payload = NOTHING;
-  #payloadFilled = 0;
-  #failure: unknown;
+  readonly #frames = new FrameSplitter(VAULT_HEADER_BYTES, decodeHeader);
 
   /** `from`: who sends what is decoded. */
   constructor(from: "courier" | "vault") {
@@ -44,46 +38,7 @@ export class VaultDecoder {
 
   /** The frames that end in `chunk`, in order. */
   push(chunk: Uint8Array): readonly VaultFrame[] {
-    if (this.#failure !== undefined) {
-      throw this.#failure as Error;
-    }
-    const frames: VaultFrame[] = [];
-    try {
-      for (let at = 0; at < chunk.length;) {
-        at =
-          this.#header === undefined ? this.#fillHead(chunk, at) : this.#fillPayload(this.#header, chunk, at, frames);
-      }
-    } catch (error) {
-      this.#failure = error;
-      throw error;
-    }
-    return frames;
-  }
-
-  #fillHead(chunk: Uint8Array, at: number): number {
-    const end = Math.min(chunk.length, at + VAULT_HEADER_BYTES - this.#headFilled);
-    this.#head.set(chunk.subarray(at, end), this.#headFilled);
-    this.#headFilled += end - at;
-    if (this.#headFilled === VAULT_HEADER_BYTES) {
-      this.#headFilled = 0;
-      this.#header = decodeHeader(new DataView(this.#head.buffer));
-      this.#payload = new Uint8Array(this.#header.length);
-      this.#payloadFilled = 0;
-    }
-    return end;
-  }
-
-  #fillPayload(header: Header, chunk: Uint8Array, at: number, frames: VaultFrame[]): number {
-    const end = Math.min(chunk.length, at + header.length - this.#payloadFilled);
-    this.#payload.set(chunk.subarray(at, end), this.#payloadFilled);
-    this.#payloadFilled += end - at;
-    if (this.#payloadFilled === header.length) {
-      const payload = this.#payload;
-      this.#header = undefined;
-      this.#payload = NOTHING;
-      frames.push(this.#decode(header.tag, payload));
-    }
-    return end;
+    return this.#frames.push(chunk, (payload, { tag }) => this.#decode(tag, payload));
   }
 
   #decode(tag: VaultFrameTag, payload: Uint8Array<ArrayBuffer>): VaultFrame {

@@ -13,6 +13,7 @@
  * same requestId without being carried out twice.
  */
 import { Failure } from "../../../lib/failure.ts";
+import { FrameSplitter } from "../../../lib/frame-splitter.ts";
 import {
   aGuestName,
   aQuorumRecord,
@@ -101,27 +102,19 @@ export function encodeQuorumMessage(message: CallMessage | (AnswerMessage & { re
 
 /** Cuts the stream into messages; throws a {@link QuorumWireFailure} on a length or text that is none. */
 export class QuorumMessageDecoder implements FrameSource<unknown> {
-  #rest: Buffer = Buffer.alloc(0);
+  readonly #frames = new FrameSplitter(4, (header) => {
+    const length = header.getUint32(0);
+    if (length > QUORUM_MESSAGE_BYTES_MAX) {
+      throw new QuorumWireFailure(
+        { code: "MessageTooLong", bytes: length, limitBytes: QUORUM_MESSAGE_BYTES_MAX },
+        `a message of ${length} bytes, where at most ${QUORUM_MESSAGE_BYTES_MAX} are allowed: the peer is no Twinrun process, or of another version`,
+      );
+    }
+    return { length };
+  });
 
   push(chunk: Uint8Array): readonly unknown[] {
-    const messages: unknown[] = [];
-    let bytes = this.#rest.length === 0 ? Buffer.from(chunk) : Buffer.concat([this.#rest, chunk]);
-    while (bytes.length >= 4) {
-      const length = bytes.readUInt32BE(0);
-      if (length > QUORUM_MESSAGE_BYTES_MAX) {
-        throw new QuorumWireFailure(
-          { code: "MessageTooLong", bytes: length, limitBytes: QUORUM_MESSAGE_BYTES_MAX },
-          `a message of ${length} bytes, where at most ${QUORUM_MESSAGE_BYTES_MAX} are allowed: the peer is no Twinrun process, or of another version`,
-        );
-      }
-      if (bytes.length < 4 + length) {
-        break;
-      }
-      messages.push(parseJson(bytes.toString("utf8", 4, 4 + length)));
-      bytes = bytes.subarray(4 + length);
-    }
-    this.#rest = bytes;
-    return messages;
+    return this.#frames.push(chunk, ({ buffer }) => parseJson(Buffer.from(buffer).toString("utf8")));
   }
 }
 
