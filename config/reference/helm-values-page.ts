@@ -13,8 +13,11 @@ const INTRODUCTION =
   "namespace. To install the chart, see docs/start/install.md.";
 
 /** Keys that mean the same in every component. Without a comment they inherit the first one. */
-const SHARED_KEY =
-  /^(registry|repository|tag|digest|pullPolicy|logLevel|resources|nodeSelector|tolerations|priorityClassName|pod(Annotations|Labels)|affinity|topologySpreadConstraints|extra\w+)$/;
+const SHARED_KEYS = [
+  ...["registry", "repository", "tag", "digest", "pullPolicy", "logLevel", "resources", "podAnnotations", "podLabels"],
+  ...["nodeSelector", "tolerations", "priorityClassName", "affinity", "topologySpreadConstraints"],
+  ...["extraEnv", "extraEnvFrom", "extraVolumes", "extraVolumeMounts"],
+];
 
 /** The comment of each key that begins a line, by its dotted path and in the order of the file. */
 function readComments(values: string): ReadonlyMap<string, string> {
@@ -28,7 +31,7 @@ function readComments(values: string): ReadonlyMap<string, string> {
       .replaceAll(/^ *# ?/gm, "")
       .replaceAll("\n", " ")
       .trim();
-    comments.set(path.join("."), own === "" && SHARED_KEY.test(key) ? first : own);
+    comments.set(path.join("."), own === "" && SHARED_KEYS.includes(key) ? first : own);
   }
   return comments;
 }

@@ -27,8 +27,9 @@ function formatText(text: string): string {
 
 export const formatParagraph = (text: string): string => wrapWords(formatText(text), 120).join("\n");
 
+/** Text that begins with literal values, such as "bios or efi", is not capitalized. */
 export const toSentence = (text: string): string =>
-  text.charAt(0).toUpperCase() + text.slice(1).replace(/[^.?]$/, "$&.");
+  text.replace(/^(?!\w+(,| or | \())./, (first) => first.toUpperCase()).replace(/[^.?]$/, "$&.");
 
 export function formatTable(header: readonly string[], rows: readonly (readonly string[])[]): string {
   const lines = [header, header.map(() => "---"), ...rows];

@@ -95,6 +95,6 @@ export const consoleConfig = consoleFields.refine(
 
 export type ConsoleConfig = z.output<typeof consoleConfig>;
 
-/** `subject` is the path of the file. Throws an InputFailure that names every mistake. */
+/** `subject` is the path of the file. Throws an InputFailure that lists every error. */
 export const parseConsoleConfig = (value: unknown, subject: string): ConsoleConfig =>
   parseInput(consoleConfig, value, subject);

@@ -1,4 +1,4 @@
-/** `recovery failback`: asks for the return of a recovered guest to its former site, or calls it off, and follows what comes of it. */
+/** `recovery failback`: requests or cancels the failback of a recovered VM, and follows its progress. */
 import { findReturnStatus, isReturnAsked, offerCallOff, offerReturn } from "../../core/return-request.ts";
 import { confirm } from "../shell/confirm.ts";
 import { isToWait, waitForVm } from "../shell/follow.ts";
