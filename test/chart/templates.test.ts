@@ -8,6 +8,8 @@ import { parseConsoleConfig } from "../../src/ui/api/console-config.ts";
 import { parseVaultConfig } from "../../src/recovery/api/vault-config.ts";
 import { parseWatchdogConfig } from "../../src/monitoring/api/watchdog-config.ts";
 import { parseOperatorFlags } from "../../src/operator/operator-flags.ts";
+import { AGENT_PROGRAM } from "../../src/agent/agent-flags.ts";
+import { parseFlags } from "../../src/platform/linux/flag-parser.ts";
 import { parseQuorumFlags } from "../../src/replication/quorum/quorum-flags.ts";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
 import {
@@ -248,11 +250,8 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(parseQuorumFlags(lease).store.tag).toBe("lease");
     const etcd = argsOf({}, "Deployment twinrun-quorum");
     expect(parseQuorumFlags(etcd).store.tag).toBe("etcd");
-    const known = readFileSync(join(root, "src/main/agent.ts"), "utf8");
-    const flags = argsOf({ agent: { uplinks: ["eth0"] } }, "DaemonSet twinrun-agent").map(
-      (arg) => /^--([a-z-]+)(=|$)/.exec(arg)?.[1],
-    );
-    expect(flags.filter((flag) => !new RegExp(`^  "?${flag ?? "none"}"?: (text|[{])`, "m").test(known))).toEqual([]);
+    const agent = argsOf({ agent: { uplinks: ["eth0"] } }, "DaemonSet twinrun-agent");
+    expect(parseFlags(AGENT_PROGRAM.flags, agent).uplink).toEqual(["eth0"]);
   });
 
   test("tells the operator what probers are made of, also with the values of a release that had none", () => {
