@@ -125,7 +125,7 @@ const listEvents = (sites: PlayedSites): WatchdogEvent[] => [
   { tag: "timePassed" },
   ...[...SOURCES, "monitoring"].flatMap((name): WatchdogEvent[] => {
     const news = parseWatchdogNews(sites.tell(name) ?? "");
-    return news === undefined ? [] : [{ tag: "heard", source: name in SITE_OF ? `node/${name}` : name, news }];
+    return news === undefined ? [] : [{ tag: "reportReceived", source: name in SITE_OF ? `node/${name}` : name, news }];
   }),
 ];
 

@@ -1,6 +1,7 @@
 /**
- * Says what is open, and what was over a while ago, to every Alertmanager: at once, and again every 30 s, because an Alertmanager
- * forgets its alerts when it is restarted. A webhook gets each change once. What is not taken is said again until it is.
+ * Notification delivery. Open and recently resolved incidents go to every Alertmanager at once and again every 30 s,
+ * because an Alertmanager loses its alerts on restart. A webhook gets each change once. Failed deliveries are retried
+ * until accepted.
  */
 import { type WatchdogConfig } from "../api/watchdog-config.ts";
 import { type Alert, encodeAlert, encodeSilence, encodeTest, parseAlert } from "./core/alerts.ts";
@@ -10,7 +11,7 @@ import { messageOf } from "../../lib/failure.ts";
 import { askWeb, readTargetUrl, WebFailure } from "../../platform/net/web-request.ts";
 
 type DeliveryConfig = Pick<WatchdogConfig, "alertmanagers" | "webhook" | "details" | "runbookUrl">;
-/** `problems` has a sentence for each target that did not take it. */
+/** `problems` has a message for each target that did not accept the delivery. */
 export type DeliveryOutcome = { readonly takenBy: readonly string[]; readonly problems: readonly string[] };
 
 const ALERTS_PATH = "/api/v2/alerts";
@@ -30,7 +31,7 @@ export function deliverNotices(
 export const deliverTest = (config: DeliveryConfig, nowMs: number): Promise<DeliveryOutcome> =>
   deliver(config, [encodeTest(nowMs)]);
 
-/** An Alertmanager is asked even if there is nothing to say: whether it would take something has to be known before. */
+/** Posts to Alertmanagers even without alerts, so that a delivery failure is detected in advance. */
 async function deliver({ alertmanagers, webhook }: DeliveryConfig, alerts: readonly Alert[]): Promise<DeliveryOutcome> {
   if (webhook !== undefined) {
     return alerts.length === 0 ? { takenBy: [], problems: [] } : sendAll([webhook], "", alerts);
@@ -38,7 +39,7 @@ async function deliver({ alertmanagers, webhook }: DeliveryConfig, alerts: reado
   return sendAll(alertmanagers, ALERTS_PATH, alerts);
 }
 
-/** What an earlier watchdog has told the Alertmanagers and has not ended; those that do not answer are passed over. */
+/** Fetches an earlier watchdog's unresolved incidents from the Alertmanagers, skipping those that do not respond. */
 export async function findOpenIncidents({ alertmanagers }: DeliveryConfig): Promise<readonly Incident[]> {
   const path = `${ALERTS_PATH}?active=true&silenced=true&inhibited=true&filter=${encodeURIComponent('source="watchdog"')}`;
   const found = await Promise.all(
@@ -60,8 +61,7 @@ export async function silence(
   wish: { readonly by: string; readonly forMs: number },
 ): Promise<DeliveryOutcome> {
   if (config.webhook !== undefined) {
-    const says =
-      "a webhook is told of each change once, and there is nothing to silence: only an Alertmanager can be asked to";
+    const says = "a webhook gets each change once, so there is nothing to silence: silences need an Alertmanager";
     throw new WebFailure({ code: "NotTaken" }, says);
   }
   return sendAll(config.alertmanagers, "/api/v2/silences", encodeSilence(subject, wish, Date.now()));

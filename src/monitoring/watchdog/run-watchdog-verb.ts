@@ -1,6 +1,6 @@
 /**
- * The verbs for people at the watchdog's computer, and for `kubectl twinrun`, which runs them in the watchdog's pod. They need no
- * watchdog that runs: its file says what is open, and its configuration whom to ask.
+ * Watchdog subcommands, run on the watchdog's host or by `kubectl twinrun` in its pod. They need no running watchdog:
+ * the state file has the open incidents, and the configuration has the receivers.
  */
 import { type WatchdogConfig } from "../api/watchdog-config.ts";
 import { buildIncidentReport, findStaleness, writeIncidents } from "./core/incident-report.ts";
@@ -24,7 +24,7 @@ export type VerbOutput = {
 
 type Verb = Exclude<WatchdogCommand, { readonly tag: "serve" }>;
 
-/** The exit status: 1 where nobody took a message, or not everybody who should have. */
+/** Returns the exit status: 1 if any receiver did not accept the message. */
 export async function runWatchdogVerb(verb: Verb, config: WatchdogConfig, output: VerbOutput): Promise<number> {
   switch (verb.tag) {
     case "incidents":
@@ -36,10 +36,10 @@ export async function runWatchdogVerb(verb: Verb, config: WatchdogConfig, output
       }
       const outcome = await silence(config, incident, { by, forMs });
       const until = new Date(Date.now() + forMs).toISOString().slice(0, 16).replace("T", " ");
-      return tell(outcome, `no notices of ${incident} until ${until} UTC`, output);
+      return tell(outcome, `no notifications for ${incident} until ${until} UTC`, output);
     }
     case "notifyTest": {
-      const status = tell(await deliverTest(config, Date.now()), "a test message is on its way to people", output);
+      const status = tell(await deliverTest(config, Date.now()), "a test notification is on its way", output);
       if (status !== 0 && config.webhook !== undefined) {
         output.say(
           "note: a webhook must accept a JSON list of alerts; to notify a chat, configure alertmanagers instead",
@@ -96,7 +96,7 @@ function showIncidents(config: WatchdogConfig, isForPrograms: boolean, { paint, 
 function tell({ takenBy, problems }: DeliveryOutcome, says: string, { print, say }: VerbOutput): number {
   problems.forEach(say);
   if (takenBy.length > 0) {
-    print(`${takenBy.join(" and ")} took it: ${says}`);
+    print(`${takenBy.join(" and ")} accepted it: ${says}`);
   }
   return problems.length === 0 ? 0 : 1;
 }

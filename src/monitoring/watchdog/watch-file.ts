@@ -1,6 +1,7 @@
 /**
- * What the watchdog knows, for the next process and for the verbs: a JSON file and a copy, each written whole, and on the disk
- * before anything is said. Without it a watchdog that was restarted would forget what is open, and nobody would be told of its end.
+ * The watchdog's state file, for restarts and subcommands: a JSON file and a copy, each written atomically and flushed
+ * before any notification. Without it a restarted watchdog would lose its open incidents, and never report their
+ * resolution.
  */
 import { existsSync, mkdirSync, readFileSync, renameSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -13,7 +14,7 @@ import { messageOf } from "../../lib/failure.ts";
 export type WatchRecord = {
   readonly version: 1;
   readonly state: WatchState;
-  /** What is open, and what was over a while ago. */
+  /** The notification queue: open and recently resolved incidents. */
   readonly notices: readonly Notified[];
 };
 

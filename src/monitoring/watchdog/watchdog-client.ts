@@ -1,7 +1,6 @@
 /**
- * Tells a watchdog how this process is: JSON by `POST /news` over mutual TLS, every ten seconds, and soon after something has
- * changed.
- * A watchdog that does not answer costs nothing but a line in the log, a metric and what `doctor` says; nothing waits for it.
+ * Watchdog client: reports this process's state as JSON by `POST /news` over mutual TLS, every ten seconds and soon
+ * after a change. An unresponsive watchdog blocks nothing; it only shows in the log, in a metric and in `doctor`.
  */
 import { request } from "node:https";
 import { type Endpoint } from "../../lib/endpoint.ts";
@@ -12,7 +11,7 @@ import { assertPeer, type TlsCredentials } from "../../platform/net/tls.ts";
 export type WatchdogClientOptions = {
   readonly endpoints: readonly Endpoint[];
   readonly credentials: TlsCredentials;
-  /** What there is to tell, as JSON; undefined: nothing at the moment. */
+  /** Returns the current report as JSON; undefined if there is none. */
   readonly write: () => string | undefined;
   readonly log: Log;
   readonly everyMs?: number | undefined;
@@ -25,7 +24,7 @@ const TIMEOUT_MS = 5_000;
 export class WatchdogClient {
   readonly #options: WatchdogClientOptions;
   readonly #timer: NodeJS.Timeout;
-  /** Whether each watchdog, by `HOST:PORT`, took the last message; absent before the first message. */
+  /** By `HOST:PORT`: true if the watchdog accepted the last report; absent before the first report. */
   readonly #reached = new Map<string, boolean>();
   #told = "";
   #toldAtMs = -Infinity;
@@ -39,12 +38,12 @@ export class WatchdogClient {
     this.#look();
   }
 
-  /** For each watchdog whether it took the last message. */
+  /** Lists for each watchdog whether it accepted the last report. */
   listReached(): readonly { readonly endpoint: string; readonly isReached: boolean }[] {
     return [...this.#reached].map(([endpoint, isReached]) => ({ endpoint, isReached }));
   }
 
-  /** Tells once more what there is now, and ends. */
+  /** Sends a final report, and stops. */
   async close(): Promise<void> {
     clearInterval(this.#timer);
     await this.#telling;
@@ -77,8 +76,8 @@ export class WatchdogClient {
         if (this.#reached.get(name) !== isReached) {
           this.#reached.set(name, isReached);
           const says = isReached
-            ? "the watchdog hears this process"
-            : `the watchdog does not hear this process: ${problem}`;
+            ? "the watchdog receives this process's reports"
+            : `cannot report to the watchdog: ${problem}`;
           log[isReached ? "info" : "warn"]({ watchdog: name }, says);
         }
       }),
@@ -86,7 +85,7 @@ export class WatchdogClient {
   }
 }
 
-/** Resolves with what went wrong, as a sentence. */
+/** Resolves with an error message; undefined on success. */
 function post({ host, port }: Endpoint, credentials: TlsCredentials, body: string): Promise<string | undefined> {
   return new Promise((resolve) => {
     const sending = request({
@@ -106,16 +105,16 @@ function post({ host, port }: Endpoint, credentials: TlsCredentials, body: strin
         }
       },
     });
-    const deadline = setTimeout(() => sending.destroy(new Error("no answer in time")), TIMEOUT_MS);
+    const deadline = setTimeout(() => sending.destroy(new Error("no response in time")), TIMEOUT_MS);
     sending.on("response", (response) => {
       response.resume();
       clearTimeout(deadline);
       const { statusCode = 0 } = response;
-      resolve(statusCode === 204 ? undefined : `it answers ${statusCode}; its log says why`);
+      resolve(statusCode === 204 ? undefined : `it responds with ${statusCode}; see its log`);
     });
     sending.on("error", (error) => {
       clearTimeout(deadline);
-      resolve(`${error.message}; see whether it runs and whether the network lets this process through`);
+      resolve(`${error.message}; check that it is running and reachable from this process`);
     });
     sending.end(body);
   });

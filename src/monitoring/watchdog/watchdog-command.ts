@@ -58,7 +58,7 @@ function parseAck(incident: string, duration: string): { readonly incident: stri
   }
   const forMs = parseDuration(duration) ?? 0;
   if (forMs < 1_000 || forMs > ACK_MS_MAX) {
-    throw new FlagFailure(`--for ${duration} is no time such as 30m, 2h or 3d, of up to 30d`);
+    throw new FlagFailure(`--for ${duration} is not a duration such as 30m, 2h or 3d, of up to 30d`);
   }
   return { incident, forMs };
 }

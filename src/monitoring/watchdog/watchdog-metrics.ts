@@ -1,4 +1,4 @@
-/** The watchdog's own figures for Prometheus. */
+/** The watchdog's own Prometheus metrics. */
 import { type WatchState } from "./core/watch-state.ts";
 import { MetricsRegistry } from "../../platform/telemetry/metrics.ts";
 
@@ -6,7 +6,7 @@ export class WatchdogMetrics {
   readonly #registry = new MetricsRegistry();
   readonly #lastHeard = this.#registry.gauge({
     name: "twinrun_watchdog_last_heard_timestamp_seconds",
-    help: "When the watchdog last heard of an agent (node/NAME), the operator or the monitoring, in Unix time; absent before.",
+    help: "Unix time of the last report from an agent (node/NAME), the operator or the monitoring; absent before the first.",
     labelNames: ["source"],
   });
   readonly #incidents = this.#registry.gauge({
@@ -16,12 +16,12 @@ export class WatchdogMetrics {
   });
   readonly #notifications = this.#registry.counter({
     name: "twinrun_watchdog_notifications_total",
-    help: "Messages to Alertmanagers or the webhook, by whether they were taken.",
+    help: "Messages to Alertmanagers or the webhook, by whether they were accepted.",
     labelNames: ["result"],
   });
   readonly #outside = this.#registry.counter({
     name: "twinrun_watchdog_outside_heartbeats_total",
-    help: "Heartbeats to the service outside, by whether it answered.",
+    help: "Heartbeats to the external service, by whether it responded.",
     labelNames: ["result"],
   });
 

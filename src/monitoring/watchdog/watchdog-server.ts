@@ -1,10 +1,10 @@
 /**
- * What the watchdog listens for, over mutual TLS:
+ * The watchdog's server, over mutual TLS:
  *
- *   POST /news         an agent or the operator tells how it is (monitoring/api/watchdog-report.ts); who tells is in its certificate
- *   POST /monitoring   a monitor, as the webhook of an Alertmanager: the alert that always fires is there
+ *   POST /news         report of an agent or the operator (monitoring/api/watchdog-report.ts), identified by its certificate
+ *   POST /monitoring   Alertmanager webhook for the always-firing alert, with a monitor certificate
  *
- * 204: taken; 400: not understood; 403: not for this certificate; 413: too long.
+ * 204: accepted; 400: invalid; 403: forbidden for this certificate; 413: too long.
  */
 import { type IncomingMessage } from "node:http";
 import { createServer } from "node:https";
@@ -44,7 +44,7 @@ export async function openWatchdogServer({
         response.writeHead(code, { "content-type": "text/plain", connection: "close" }).end(says);
       },
       (error: unknown) => {
-        log.debug({ error }, "a message was not read to its end");
+        log.debug({ error }, "a request was not read completely");
         response.destroy();
       },
     );
@@ -67,11 +67,11 @@ type Answer = { readonly code: number; readonly says: string };
 async function answer(request: IncomingMessage, watchdog: NewsTaker): Promise<Answer> {
   const { method, url = "" } = request;
   if (method !== "POST" || !["/news", "/monitoring"].includes(url)) {
-    return { code: 404, says: "there are POST /news and POST /monitoring\n" };
+    return { code: 404, says: "only POST /news and POST /monitoring are supported\n" };
   }
   const source = findSource(request);
   if (source === undefined || (source === "monitoring") !== (url === "/monitoring")) {
-    return { code: 403, says: "this certificate may not tell that\n" };
+    return { code: 403, says: "this certificate is not allowed to send this request\n" };
   }
   const body = await readBody(request);
   if (body === undefined) {
@@ -86,9 +86,9 @@ async function answer(request: IncomingMessage, watchdog: NewsTaker): Promise<An
 
 function takeNews(source: string, news: WatchdogReport | undefined, watchdog: NewsTaker): Answer {
   if (news === undefined) {
-    return { code: 400, says: "these are no news as src/monitoring/api/watchdog-report.ts has them\n" };
+    return { code: 400, says: "invalid report; see src/monitoring/api/watchdog-report.ts\n" };
   }
-  // Which nodes there are only the operator knows.
+  // Only the operator may report the list of nodes.
   watchdog.heard(source, source === "operator" ? news : { ...news, nodes: undefined });
   return { code: 204, says: "" };
 }

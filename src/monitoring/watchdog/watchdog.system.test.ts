@@ -35,7 +35,7 @@ const configure = (more: object): WatchdogConfig =>
     "the test",
   );
 
-/** Ten times as fast as ours, and behind it, so that what is over is over for an Alertmanager, too. */
+/** Runs ten times as fast as real time, but behind it, so that an Alertmanager also sees resolved alerts as resolved. */
 const SPEED = 10;
 function startFastClock(): () => number {
   const [startMs, zeroMs] = [Date.now() - 3_600_000, performance.now()];
@@ -48,7 +48,7 @@ const fast = () => ({
   nowMs: startFastClock(),
 });
 
-/** Tells for nodes as agents do, as long as they are there. */
+/** Reports for nodes as agents do, while they are up. */
 class PlayedNodes {
   readonly #watchdog: Watchdog;
   readonly #timer: NodeJS.Timeout;
@@ -102,7 +102,7 @@ if (!hasAlertmanager()) {
   });
 
   test(
-    "a lost node is one notice with 10 and with 100 guests, and one more when it is back",
+    "a lost node is one notification with 10 and with 100 guests, and one more when it is back",
     async () => {
       const config = configure({ alertmanagers: [{ url: `http://127.0.0.1:${alertmanager.port}` }] });
       const watchdog = new Watchdog(config, silentLog, fast());
@@ -118,10 +118,10 @@ if (!hasAlertmanager()) {
       for (const node of ["small", "large"]) {
         nodes.lost.add(node);
         expected.push(`firing node/${node}`);
-        await waitToSee(`people are told that ${node} is lost`, () => listNotices()[expected.length - 1]);
+        await waitToSee(`people are notified that ${node} is lost`, () => listNotices()[expected.length - 1]);
         nodes.lost.delete(node);
         expected.push(`resolved node/${node}`);
-        await waitToSee(`people are told that ${node} is back`, () => listNotices()[expected.length - 1]);
+        await waitToSee(`people are notified that ${node} is back`, () => listNotices()[expected.length - 1]);
       }
       nodes.close();
       await watchdog.close();
@@ -134,7 +134,7 @@ if (!hasAlertmanager()) {
 });
 
 test(
-  "a webhook gets each change once, also when it was away, and the outside learns that it is",
+  "a webhook gets each change once, even after an outage, which is reported to the external service",
   async () => {
     const [hook, outside] = await Promise.all([WebReceiver.open(), WebReceiver.open()]);
     hook.status = 503;
@@ -152,7 +152,7 @@ test(
     hook.status = 200;
     await waitToSee("the webhook was told", () => hook.posts[0]);
     nodes.lost.delete("web");
-    await waitToSee("the webhook was told of the end", () => hook.posts[1]);
+    await waitToSee("the webhook received the resolution", () => hook.posts[1]);
     nodes.close();
     await watchdog.close();
     [hook, outside].forEach((receiver) => {
@@ -161,14 +161,14 @@ test(
     const told = hook.posts.flatMap(({ body }) => JSON.parse(body) as readonly Alert[]);
     expect(told.map(({ labels, annotations }) => [labels["incident"], annotations["summary"]?.split(" ")[0]])).toEqual([
       ["node/web", "Its"],
-      ["node/web", "Over"],
+      ["node/web", "Resolved"],
     ]);
   },
   2 * WAIT_MS,
 );
 
 test(
-  "agents and the operator are heard by their certificates, and nobody else is",
+  "agents and the operator are identified by their certificates, and others are rejected",
   async () => {
     const pki = join(directory, "pki");
     await createAuthority(pki);
@@ -202,7 +202,7 @@ test(
     expect(await isReached(agent, '{"runs":[7]}')).toBe(false);
     expect(await isReached(agent, JSON.stringify({ pad: "x".repeat(NEWS_BYTES_MAX) }))).toBe(false);
     expect(await isReached(site, "{}")).toBe(false);
-    expect(await isReached(monitor, "{}")).toBe(false); // It may tell of the monitoring alone.
+    expect(await isReached(monitor, "{}")).toBe(false); // It may only send the monitoring heartbeat.
     expect(heard).toEqual([]);
     await server.close();
     expect(await isReached(agent, "{}")).toBe(false);

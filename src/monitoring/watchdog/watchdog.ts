@@ -1,8 +1,8 @@
 /**
- * The watchdog: takes news, lets decide/watchdog say what they mean, keeps that, and notifies people.
+ * The watchdog: receives reports, evaluates them (core/watch-state.ts), saves the state, and sends notifications.
  *
- * Nothing is said that is not in the file already, so that the next process knows what has to be ended. A heartbeat goes to a service
- * outside, which tells people when the watchdog itself dies, or says that it cannot deliver anything.
+ * State is saved before any notification, so that the next process knows what to resolve. A heartbeat goes to an
+ * external service, which alerts people when the watchdog dies or reports that it cannot deliver.
  */
 import { parseWatchdogNews, type WatchdogReport } from "../api/watchdog-report.ts";
 import { type WatchdogConfig } from "../api/watchdog-config.ts";
@@ -38,7 +38,7 @@ const TIMING: WatchdogTiming = {
   failedMs: 120_000,
   nowMs: () => Date.now(),
 };
-/** News that change nothing are kept this often. */
+/** Save interval while no incident changes. */
 const KEEP_MS = 60_000;
 const ASK_OUTSIDE_MS = 10_000;
 
@@ -116,12 +116,12 @@ export class Watchdog {
   }
 
   heard(source: string, news: WatchdogReport): void {
-    this.#step({ tag: "heard", source, news });
+    this.#step({ tag: "reportReceived", source, news });
   }
 
-  /** The alert of Prometheus that always fires. */
+  /** Records the always-firing Prometheus alert. */
   heardMonitoring(): void {
-    this.heard("monitoring", present(parseWatchdogNews("{}"), "news may be empty"));
+    this.heard("monitoring", present(parseWatchdogNews("{}"), "a report may be empty"));
   }
 
   #repeat(everyMs: number, act: () => void): void {
@@ -145,7 +145,7 @@ export class Watchdog {
     this.#notices = noteStep(this.#notices, step, nowMs);
     for (const { tag, incident } of step.effects) {
       const { subject, code, severity, notice } = incident;
-      const says = tag === "opened" ? `${notice.users} ${notice.failed}` : `over: ${notice.failed}`;
+      const says = tag === "opened" ? `${notice.users} ${notice.failed}` : `resolved: ${notice.failed}`;
       this.#log[tag === "opened" ? "warn" : "info"]({ incident: subject, code, severity }, says);
     }
     if (step.effects.length > 0 || elapsedSince(this.#keptAtMs, nowMs) >= KEEP_MS) {
@@ -159,7 +159,7 @@ export class Watchdog {
     }
   }
 
-  /** A disk that is full must not keep people from being told. */
+  /** A full disk must not prevent notifications. */
   #keep(): void {
     this.#keptAtMs = this.#nowMs();
     try {
@@ -167,13 +167,12 @@ export class Watchdog {
       this.#unreadable = [];
       writeWatchFile(this.#config.stateDirectory, { version: 1, state: this.#state, notices: this.#notices });
     } catch (error) {
-      const says =
-        "what is open cannot be kept for the next process: make room in stateDirectory, and let this user write there";
+      const says = "cannot save the open incidents: free space in stateDirectory, and give this user write permission";
       this.#log.error({ error, path: this.#config.stateDirectory }, says);
     }
   }
 
-  /** One message after the other, so that an older one never overtakes a newer one. */
+  /** Serializes deliveries, so that an older one never overtakes a newer one. */
   #say(): void {
     this.#saying = this.#saying.then(async () => {
       const said = this.#notices;
@@ -190,9 +189,9 @@ export class Watchdog {
     const wasFailing = this.#failingSinceMs !== undefined;
     const isFailing = problems.length > 0 && !isTaken;
     if (isFailing && !wasFailing) {
-      this.#log.error({ problems }, "nobody can be told; it is tried again until somebody takes it");
+      this.#log.error({ problems }, "cannot deliver notifications; retrying until a receiver accepts them");
     } else if (!isFailing && wasFailing) {
-      this.#log.info({}, "notices are taken again");
+      this.#log.info({}, "notifications are being delivered again");
     }
     this.#failingSinceMs = isFailing ? (this.#failingSinceMs ?? this.#nowMs()) : undefined;
   }
@@ -206,15 +205,15 @@ export class Watchdog {
     const hasFailed =
       this.#failingSinceMs !== undefined && elapsedSince(this.#failingSinceMs, this.#nowMs()) >= this.#timing.failedMs;
     if (hasFailed && outside.failure === "") {
-      return; // The missing heartbeat makes the outside service notify people.
+      return; // The missing heartbeat makes the external service notify people.
     }
     try {
       await askWeb(outside, hasFailed ? outside.failure : "");
       this.metrics.beat(true);
-      this.#step({ tag: "outsideAnswered" });
+      this.#step({ tag: "externalResponded" });
     } catch (error) {
       this.metrics.beat(false);
-      this.#log.warn({ error }, "the service outside does not answer");
+      this.#log.warn({ error }, "the external heartbeat service does not respond");
     }
   }
 }

@@ -1,9 +1,9 @@
 /**
- * Incidents as Alertmanager takes them (API v2), and as a webhook gets them.
+ * Encoding of incidents as alerts for Alertmanager (API v2) and webhooks.
  *
- * Identity is in the labels: whatever changes while an incident lasts stands in annotations, whose change sends nothing. An open one
- * ends a day ahead: with the usual few minutes a watchdog that died would report a recovery that is none. Only names, codes, times
- * and the sentences of Twinrun's own catalogues leave, unless `details` says so.
+ * Labels identify an alert, so whatever changes during an incident is in annotations, whose changes trigger no
+ * notification. An open alert ends a day ahead: with the usual few minutes, a dead watchdog would cause a false
+ * recovery. Unless `details` is set, only names, codes, times and Twinrun's own fixed messages are sent.
  */
 import { INCIDENT_CODES } from "./problem.ts";
 import { type Incident } from "./watch-state.ts";
@@ -30,7 +30,7 @@ export function encodeAlert(incident: Incident, { details, runbookUrl }: AlertOp
     labels: { ...labels, alertname: `Twinrun${code}`, incident: subject, severity, source: "watchdog" },
     annotations: {
       summary: isOver
-        ? `Over since ${encodeTime(endedAtMs)}. The incident was: ${failed}.`
+        ? `Resolved at ${encodeTime(endedAtMs)}. The incident was: ${failed}.`
         : `${users} ${failed} since ${encodeTime(startedAtMs)}.`,
       done,
       remedy,
@@ -42,7 +42,7 @@ export function encodeAlert(incident: Incident, { details, runbookUrl }: AlertOp
   };
 }
 
-/** What {@link encodeAlert} has made of an incident, as an Alertmanager gives it back; undefined for any other alert. */
+/** The inverse of {@link encodeAlert}, for an alert that an Alertmanager returns; undefined for any other alert. */
 export function parseAlert({ labels, annotations, startsAt }: Alert): Incident | undefined {
   const { alertname = "", incident: subject, severity, source, ...others } = labels;
   const code = INCIDENT_CODES.find((each) => `Twinrun${each}` === alertname);
@@ -63,7 +63,7 @@ export function parseAlert({ labels, annotations, startsAt }: Alert): Incident |
   };
 }
 
-/** Goes the way of the gravest notices, and is over by itself. */
+/** Creates a test alert, which takes the route of critical alerts and resolves by itself. */
 export const encodeTest = (nowMs: number): Alert => ({
   labels: {
     alertname: "TwinrunTest",
@@ -72,9 +72,9 @@ export const encodeTest = (nowMs: number): Alert => ({
     source: "watchdog",
   },
   annotations: {
-    summary: `No guest is affected. Somebody asked for this test message at ${encodeTime(nowMs)}.`,
-    done: "nothing had to be done",
-    remedy: "nothing: notices of Twinrun reach you",
+    summary: `No VM is affected. This test notification was requested at ${encodeTime(nowMs)}.`,
+    done: "no action was needed",
+    remedy: "nothing: Twinrun's notifications reach you",
   },
   startsAt: new Date(nowMs).toISOString(),
   endsAt: new Date(nowMs + TEST_MS).toISOString(),
@@ -93,7 +93,7 @@ export type Silence = {
   readonly comment: string;
 };
 
-/** What is acknowledged sends nothing for a while, not even that it goes on. */
+/** Creates the silence that suppresses all notifications for an acknowledged incident, including repeats. */
 export function encodeSilence(subject: string, { by, forMs }: { by: string; forMs: number }, nowMs: number): Silence {
   const matcher = { isRegex: false, isEqual: true };
   return {

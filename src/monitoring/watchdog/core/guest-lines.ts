@@ -1,9 +1,9 @@
-/** What became of the guests of nodes that are silent: the first thing that people want to know. */
+/** Impact of silent nodes on their guests, which is the first thing that a notification states. */
 import { type WatchedNode } from "./watched-nodes.ts";
 
 export type GuestLines = {
   readonly all: readonly string[];
-  /** Guests that run on no node that is heard. */
+  /** Guests that run on no reporting node. */
   readonly down: readonly string[];
   /** Guests that still run, and would not survive the loss of their node. */
   readonly alone: readonly string[];
@@ -19,7 +19,7 @@ export function traceGuests(lost: readonly WatchedNode[], nodes: readonly Watche
   const ended = new Set(present.flatMap(({ news }) => news?.ended ?? []));
   const alone = new Set(present.flatMap(({ news }) => news?.runsAlone ?? []));
   const running = new Set([...alone, ...present.flatMap(({ news }) => news?.runs ?? [])]);
-  // Where a node had no room for all names, a guest that is not named may run there.
+  // If a node's report is truncated, an unlisted guest may be running there.
   const isCutOff = present.some(({ news }) => news?.isCutOff === true);
   return {
     all,
@@ -43,29 +43,29 @@ export function writeNames(names: readonly string[]): string {
   return names.length <= NAMES_MAX ? shown : `${shown} and ${names.length - NAMES_MAX} more`;
 }
 
-export const countGuests = (count: number): string => (count === 1 ? "1 guest" : `${count} guests`);
+export const countGuests = (count: number): string => (count === 1 ? "1 VM" : `${count} VMs`);
 
-/** The sentence that a notice begins with. */
+/** Formats the first sentence of a notification. */
 export function sayUsers({ all, down, alone }: GuestLines): string {
   if (all.length === 0) {
-    return "No guest is affected.";
+    return "No VM is affected.";
   }
   if (down.length > 0) {
     return `${down.length} of ${countGuests(all.length)} ${down.length === 1 ? "is" : "are"} down.`;
   }
-  const says = all.length === 1 ? "Its guest runs on" : `All ${all.length} guests run on`;
+  const says = all.length === 1 ? "Its VM is still running" : `All ${all.length} VMs are still running`;
   return alone.length === 0
     ? `${says}.`
     : `${says}, ${alone.length === all.length ? "" : `${alone.length} of them `}without protection.`;
 }
 
-/** What was done for them. */
+/** Formats the actions that were taken for the guests. */
 export function sayDone({ all, down, alone, nodes }: GuestLines): string {
   const went = all.filter((guest) => !down.includes(guest));
   const parts = [
-    went.length === 0 ? "" : `${writeNames(went)} ${went.length === 1 ? "runs" : "run"} at ${writeNames(nodes)}`,
-    alone.length === 0 ? "" : `${countGuests(alone.length)} without protection until another node has a copy`,
-    down.length === 0 ? "" : `nobody runs ${writeNames(down)}`,
+    went.length === 0 ? "" : `${writeNames(went)} ${went.length === 1 ? "runs" : "run"} on ${writeNames(nodes)}`,
+    alone.length === 0 ? "" : `${countGuests(alone.length)} without protection until another node has a replica`,
+    down.length === 0 ? "" : `no node runs ${writeNames(down)}`,
   ].filter((part) => part !== "");
-  return parts.length === 0 ? "nothing had to be done" : parts.join("; ");
+  return parts.length === 0 ? "no action was needed" : parts.join("; ");
 }

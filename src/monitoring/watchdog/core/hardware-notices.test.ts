@@ -44,7 +44,7 @@ function listAlerts(hardwareFaults: readonly HardwareFault[], conditions: readon
   return troubles.map((trouble) => encodeAlert({ ...trouble, startedAtMs: nowMs }, { details: false }, nowMs));
 }
 
-test("a notice names part and slot, and keeps the serial number at home", () => {
+test("a notification names part and slot, and omits the serial number", () => {
   const alerts = listAlerts([faultOf("disk/sda@Slot_04", "DiskFailing")]);
   expect(alerts).toMatchObject([
     {
@@ -57,7 +57,7 @@ test("a notice names part and slot, and keeps the serial number at home", () => 
   expect(JSON.stringify(alerts)).not.toContain("Z1");
 });
 
-test("conditions of a node are told, and what a person has it ignore is not", () => {
+test("node conditions are reported, unless they are ignored", () => {
   const faults = [faultOf("fan/nct/fan2", "FanFailed"), faultOf("power/AC0", "PowerSupplyLost")];
   const alerts = listAlerts(faults, ["Ready", "KernelDeadlock", "XfsShutdown"], "fan, condition/XfsShutdown");
   expect(alerts.map(({ labels }) => `${labels["alertname"] ?? ""} ${labels["part"] ?? ""}`).sort()).toEqual([
@@ -66,7 +66,7 @@ test("conditions of a node are told, and what a person has it ignore is not", ()
   ]);
 });
 
-test("a row of ignored fans hides no other part, and a mount that was given up predicts nothing", () => {
+test("a row of ignored fans hides no other part, and a failed mount predicts nothing", () => {
   const fans = Array.from({ length: 20 }, (_, index) => faultOf(`fan/nct/fan${index}`, "FanFailed"));
   const alerts = listAlerts([...fans, faultOf("raid/md0", "RaidDegraded")], ["ReadonlyFilesystem"], "fan");
   expect(alerts.map(({ labels }) => `${labels["alertname"] ?? ""} ${labels["part"] ?? ""}`).sort()).toEqual([

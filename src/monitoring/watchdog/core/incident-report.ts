@@ -1,4 +1,4 @@
-/** What the verb `incidents` says: for programs as an object, and for people as a table with what to do below it. */
+/** Output of the `incidents` command: an object for scripts, and a table followed by remedies for people. */
 import { writeAge } from "../../../lib/age.ts";
 import { type Column, writeTable } from "../../../lib/table.ts";
 import { type Paint } from "../../../lib/colors.ts";
@@ -18,11 +18,11 @@ export type ShownIncident = {
 };
 
 export type IncidentReport = {
-  /** When the watchdog wrote this down; it does so every minute. */
+  /** Time at which the watchdog last saved its state, which it does every minute. */
   readonly writtenAt: string;
   readonly open: readonly ShownIncident[];
   readonly over: readonly ShownIncident[];
-  /** Who is expected, and when they were heard last; null for never. */
+  /** The expected sources, with the time of their last report; null for never. */
   readonly sources: readonly { readonly source: string; readonly heardAt: string | null }[];
 };
 
@@ -57,12 +57,12 @@ function showIncident({ subject, code, severity, startedAtMs, endedAtMs, notice 
   };
 }
 
-/** A report that is too old, as a sentence: then the watchdog does not run, and nobody is told of anything. */
+/** Returns a warning if the report is stale, which means that the watchdog is down and sends no notifications. */
 export function findStaleness({ writtenAt }: IncidentReport, nowMs: number): string | undefined {
   const ageMs = nowMs - Date.parse(writtenAt);
   return ageMs < STALE_MS
     ? undefined
-    : `the watchdog has not written anything for ${writeAge(ageMs)}: see whether it runs`;
+    : `the watchdog has not written anything for ${writeAge(ageMs)}: check that it is running`;
 }
 
 export function writeIncidents({ open, over }: IncidentReport, paint: Paint, nowMs: number): readonly string[] {
@@ -75,7 +75,7 @@ export function writeIncidents({ open, over }: IncidentReport, paint: Paint, now
   ];
   const rows = [...open, ...over];
   if (rows.length === 0) {
-    return ["No incident is open, and none was over within a day."];
+    return ["No incident is open, and none was resolved in the last day."];
   }
   const remedies = open.flatMap(({ incident, done, remedy }) => [
     "",

@@ -1,4 +1,4 @@
-/** What can be acknowledged: an incident, or, ahead of planned work, something that the watchdog watches. */
+/** Subjects that can be acknowledged: incidents and, ahead of maintenance, anything that the watchdog monitors. */
 import { type WatchState } from "./watch-state.ts";
 import { type WatchedSites } from "./watched-nodes.ts";
 

@@ -1,6 +1,6 @@
 /**
- * Guests on their way into their first protection. No engine runs such a guest, so the agents of both sides tell that they stand by;
- * only the operator knows that an ordinary instance runs it.
+ * Guests under live protection. No engine runs such a guest yet, so the agents of both sides report it as standing by.
+ * Only the operator knows that its original VMI runs it.
  */
 import { type ToldMigration, type WatchdogReport } from "../../api/watchdog-report.ts";
 // With `import { type }` Node would load the module, and the watchdog would keep the schemas of custom resources in its memory.
@@ -8,7 +8,7 @@ import type { PairLike } from "../../../cluster/core/objects/pair-brief.ts";
 import { type Notice } from "./problem.ts";
 import { type WatchedNode } from "./watched-nodes.ts";
 
-/** Undefined for a guest that no ordinary instance has: it is not being migrated, it has moved, or that instance has ended. */
+/** Undefined if no original VMI has the guest: it is not being migrated, it has moved, or that VMI has ended. */
 export function findToldMigration({ metadata, spec, status }: PairLike): ToldMigration | undefined {
   const order = spec?.liveProtection;
   if (order === undefined) {
@@ -27,7 +27,7 @@ export function findToldMigration({ metadata, spec, status }: PairLike): ToldMig
   return { guest: metadata.name, node: order.sourceNode, isStill, maxPauseMs: order.maxPauseMs };
 }
 
-/** Counts each guest that its ordinary instance runs among those that run alone on that node. */
+/** Counts each guest that runs in its original VMI as unprotected on that node. */
 export function countMigrating(
   nodes: readonly WatchedNode[],
   operator: WatchdogReport | undefined,
@@ -45,9 +45,9 @@ export function countMigrating(
 }
 
 export const sayStill = ({ guest, node }: ToldMigration): Notice => ({
-  users: "1 guest is down.",
-  failed: `${guest} stands still on its way from ${node} into protection`,
-  done: "it is kept as it was, until it is certain which of its two nodes may run it",
-  remedy: "see what the switch waits for, and what you can do: kubectl twinrun describe",
+  users: "1 VM is down.",
+  failed: `${guest} is paused in its live protection from ${node}`,
+  done: "its state is preserved until it is certain which of its two nodes may run it",
+  remedy: "check what the cutover is waiting for, and your options: kubectl twinrun describe",
   details: [],
 });

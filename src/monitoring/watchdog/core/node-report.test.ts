@@ -21,7 +21,7 @@ const tellOf = (guest: string, difference: Partial<TellingGuest>): TellingGuest 
   ...difference,
 });
 
-test("an agent tells which guests run here, how safe they are, and each fault once", () => {
+test("an agent reports which guests run here, whether they are protected, and each fault once", () => {
   const guests = [
     tellOf("safe", { faults }),
     tellOf("alone", { report: buildReport({ role: "primary", conditions: inSync("False") }), faults }),
@@ -45,7 +45,7 @@ test("an agent tells which guests run here, how safe they are, and each fault on
   });
 });
 
-test("what a node with a thousand guests tells is short enough, and says that it is not all", () => {
+test("the report of a node with a thousand guests fits the limit, and is marked as truncated", () => {
   const guests = Array.from({ length: 1_000 }, (_, index) => tellOf(`${"a-long-name-".repeat(4)}${index}`, { faults }));
   const text = encodeNodeNews({ guests, peers: [], isLeaving: false });
   expect(Buffer.byteLength(text)).toBeLessThanOrEqual(NEWS_BYTES_MAX);

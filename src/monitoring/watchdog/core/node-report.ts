@@ -1,4 +1,4 @@
-/** What an agent tells the watchdog of its node, made of what it knows of its guests and peers. */
+/** An agent's report to the watchdog, built from the state of its guests and peers. */
 import { type HardwareFault } from "../../../api/hardware-fault.ts";
 import { NEWS_BYTES_MAX, type ToldFault, type WatchdogReport } from "../../api/watchdog-report.ts";
 import { type EngineReport } from "../../../replication/core/assignment.ts";
@@ -19,9 +19,9 @@ export type NodeFacts = {
   readonly guests: readonly TellingGuest[];
   readonly peers: readonly { readonly peer: string; readonly alive: boolean }[];
   readonly isLeaving: boolean;
-  /** The gravest first. They are told also by a node without guests. */
+  /** The most severe first. A node without guests also reports them. */
   readonly hardwareFaults?: readonly HardwareFault[];
-  /** Those that need renewal. */
+  /** Certificates that need renewal. */
   readonly certificates?: readonly CertificateExpiry[];
 };
 
@@ -36,7 +36,7 @@ export function encodeNodeNews(facts: NodeFacts): string {
   if (countNewsBytes(text) <= NEWS_BYTES_MAX) {
     return text;
   }
-  // If the news is too long, the number of guests matters more than their names.
+  // If the report is too long, the number of guests matters more than their names.
   const budget = Math.floor(NEWS_BYTES_MAX / 8);
   const faults = news.faults.slice(0, 4).map((fault) => ({ ...fault, message: "", done: "", remedy: "" }));
   const lists = { runs: news.runs, runsAlone: news.runsAlone, standsBy: news.standsBy, ended: news.ended };
@@ -90,7 +90,7 @@ function roleOf({ supervision, report }: TellingGuest): ToldRole {
 const findStatus = (report: EngineReport | null, type: string): string | undefined =>
   report?.conditions.find((condition) => condition.type === type)?.status;
 
-/** A host that is silent is so for all of its guests: the same fault is told once. */
+/** Deduplicates faults, because an unreachable host causes the same fault for all of its guests. */
 function listOpenFaults(guests: readonly TellingGuest[]): ToldFault[] {
   const open = guests.flatMap(({ faults }) => faults).filter(({ state }) => state === "OutOfService");
   const byKey = new Map(open.map((fault) => [`${fault.node} ${fault.component} ${fault.code}`, fault]));

@@ -1,20 +1,17 @@
-/** Which incidents people are still to be told of, and when each has been told for long enough. */
+/** Notification queue: the incidents that still need delivery, and when each entry expires. */
 import { type Incident, type WatchStep } from "./watch-state.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
-/** An incident as people are told of it. */
+/** An incident and its delivery state. */
 export type Notified = {
   readonly incident: Incident;
-  /** Everybody who is told has taken that it is open, or that it is over. */
+  /** Every receiver has accepted the incident's current state, open or resolved. */
   readonly isTaken: boolean;
 };
 
-/**
- * The end of an incident is repeated for this long, even once it was taken, because an Alertmanager may have been
- * restarted meanwhile.
- */
+/** A resolution is resent for this long even after delivery, because an Alertmanager may have restarted meanwhile. */
 const SAY_OVER_MS = 5 * 60_000;
-/** An alert that was never ended ends by itself after this time. */
+/** An alert that was never resolved expires after this time. */
 const FORGET_MS = 24 * 3_600_000;
 
 const isSame = (one: Incident, other: Incident): boolean =>
@@ -31,7 +28,7 @@ export function noteStep(
     .filter(({ incident: { endedAtMs = nowMs }, isTaken }) =>
       isTaken ? elapsedSince(endedAtMs, nowMs) < SAY_OVER_MS : nowMs - endedAtMs < FORGET_MS,
     )
-    // What is known of it goes on changing; that is told with the next message, and is no reason for one.
+    // Updated details are sent with the next delivery, but do not trigger one.
     .map((notified) => ({
       ...notified,
       incident: state.incidents.find((incident) => isSame(incident, notified.incident)) ?? notified.incident,
@@ -39,7 +36,7 @@ export function noteStep(
   return [...kept, ...changed.map((incident) => ({ incident, isTaken: false }))];
 }
 
-/** `said` were taken by everybody; what has changed since is still to be told. */
+/** Marks the entries of `said` as accepted by all receivers. Those that have changed since stay pending. */
 export function noteTaken(notices: readonly Notified[], said: readonly Notified[]): readonly Notified[] {
   return notices.map((notified) => {
     const { endedAtMs } = notified.incident;

@@ -16,7 +16,7 @@ const agentOn = (nodeName: string): Pod => ({
   spec: { nodeName },
 });
 
-test("the operator names nodes with an agent or a guest, their sites, and those that somebody works on", () => {
+test("the operator names nodes with an agent or a guest, their sites, and those in maintenance", () => {
   const text = encodeOperatorNews({
     nodes: [nodeOf("a", "1"), nodeOf("b", "2", { [MAINTENANCE_ANNOTATION]: "{}" }), nodeOf("unused", "1")],
     agents: [agentOn("a"), agentOn("b")],

@@ -1,4 +1,6 @@
-/** What the operator tells the watchdog: nodes with their sites, planned work and problems, migrating guests, and services. */
+/**
+ * The operator's report to the watchdog: nodes with their sites, maintenance and problems, migrating guests, and services.
+ */
 import { NEWS_BYTES_MAX, type ToldNode } from "../../api/watchdog-report.ts";
 import { type ClusterNode, type Pod } from "../../../cluster/core/objects/cluster-objects.ts";
 import { findMaintenance } from "../../../cluster/core/objects/maintenance.ts";
@@ -18,12 +20,12 @@ const FRAME_BYTES = 120;
 
 export type OperatorReportFacts = {
   readonly nodes: readonly ClusterNode[];
-  /** Pods of agents: a node without one has nobody who could tell anything. */
+  /** Agent pods. A node without one cannot report. */
   readonly agents: readonly Pod[];
   readonly pairs: readonly PairLike[];
   readonly sitePairs: readonly { readonly spec: { readonly sites: Sites } }[];
   readonly protectedVms?: readonly MonitoredVm[];
-  /** Those that need renewal. */
+  /** Certificates that need renewal. */
   readonly certificates?: readonly CertificateExpiry[];
 };
 

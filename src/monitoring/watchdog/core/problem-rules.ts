@@ -1,21 +1,24 @@
 /**
- * What is wrong now, as far as the watchdog was told: one trouble for each subject. Who waits for how long before it is said, and
- * when it is over, is for watch-state.ts.
+ * Problem rules: derive the current problems from the reports, at most one per subject. watch-state.ts opens and resolves their
+ * incidents. A source is silent when its reports are overdue.
  *
- * | seen                                                      | code             | severity                                      |
- * | --------------------------------------------------------- | ---------------- | --------------------------------------------- |
- * | one node is silent, and no peer hears it                  | NodeLost         | critical if a guest is down or unprotected    |
- * | all nodes of a site are, and no peer hears any            | SiteSilent       | critical                                      |
- * | they are silent here, but a peer hears one of them        | NodeUnseen, SiteUnseen | warning                                 |
- * | everybody is silent, and the outside answers              | EverythingSilent | critical                                      |
- * | everybody is silent, and so is the outside                | none: we are cut off, and the outside tells                      |
- * | the operator is silent, or the always-firing alert        | OperatorSilent, MonitoringSilent | warning after 5 min           |
- * | a guest that ran is run by nobody                         | GuestDown        | critical                                      |
- * | a guest stands still in the switch of its live protection | GuestDown        | critical                                      |
- * | guests find no quorum that answers                        | FailoverFrozen   | critical after 1 min                          |
- * | a part of a server predicts a failure, or needs a person  | HardwareFailing, HardwareDegraded | critical, warning            |
- * | another fault is open                                     | ComponentFailed  | warning                                       |
- * | a probe fails, or is slow (service-problems.ts)           | ServiceFailing, ServiceSlow | critical, warning; after 1 min     |
+ * | observation                                       | code                    | severity                                   |
+ * | ------------------------------------------------- | ----------------------- | ------------------------------------------ |
+ * | one node is silent, and no peer reaches it        | NodeLost                | critical if a guest is down or unprotected |
+ * | the same for all nodes of a site                  | SiteSilent              | critical                                   |
+ * | they are silent, but a peer reaches one of them   | NodeUnseen, SiteUnseen  | warning                                    |
+ * | all are silent, and the external service responds | EverythingSilent        | critical                                   |
+ * | all are silent, and so is the external service    | none: watchdog isolated | the external service alerts                |
+ * | the operator is silent                            | OperatorSilent          | warning after 5 min                        |
+ * | the always-firing alert is missing                | MonitoringSilent        | warning after 5 min                        |
+ * | a guest that has run before runs nowhere          | GuestDown               | critical                                   |
+ * | a guest is paused in its live protection cutover  | GuestDown               | critical                                   |
+ * | guests cannot reach a quorum                      | FailoverFrozen          | critical after 1 min                       |
+ * | a hardware part predicts a failure                | HardwareFailing         | critical                                   |
+ * | a hardware part needs attention                   | HardwareDegraded        | warning                                    |
+ * | another fault is open                             | ComponentFailed         | warning                                    |
+ * | a probe fails (service-problems.ts)               | ServiceFailing          | critical after 1 min                       |
+ * | a probe is slow                                   | ServiceSlow             | warning after 1 min                        |
  */
 import { type ToldFault, type ToldMigration, type WatchdogReport } from "../../api/watchdog-report.ts";
 import { present } from "../../../lib/assert.ts";
@@ -45,16 +48,16 @@ export type Watched = {
   readonly sources: readonly WatchSource[];
   readonly sites: WatchedSites | undefined;
   readonly expects: readonly ("operator" | "monitoring")[];
-  /** Guests that were seen running: one that never did is being made. */
+  /** Guests that were seen running: any other is still being created. */
   readonly everRan: ReadonlySet<string>;
-  /** When the service outside answered last; undefined where there is none. */
+  /** Time of the external heartbeat service's last response; undefined if none is configured. */
   readonly outsideAnsweredAtMs: number | undefined;
   readonly nowMs: number;
 };
 
-/** The first message already says what was done: a takeover takes less than a second. */
+/** A short delay lets the first notification include the takeover, which takes less than a second. */
 const SPEAK_AFTER_MS = 5_000;
-/** News of a takeover come within {@link TELL_EVERY_MS}, from either node first. */
+/** Reports of a takeover arrive within {@link TELL_EVERY_MS}, from either node first. */
 const GUEST_WAIT_MS = 15_000;
 const SILENT_PART_MS = 5 * 60_000;
 const QUORUM_WAIT_MS = 60_000;
@@ -92,13 +95,13 @@ export function judge(watched: Watched): Judgement {
 const findSilentFromMs = (nodes: readonly WatchedNode[]): number =>
   Math.max(...nodes.map(({ silentFromMs }) => silentFromMs));
 
-/** People compare the time in a notice with their logs, so it is that of the last report and not that of the watchdog's verdict. */
+/** Dates a silence from the last report rather than from its detection, because people compare the time with their logs. */
 function timeSilence(nodes: readonly WatchedNode[]): Pick<WatchProblem, "sinceMs" | "waitMs"> {
   const sinceMs = Math.max(...nodes.map(({ heardAtMs }) => heardAtMs));
   return { sinceMs, waitMs: findSilentFromMs(nodes) - sinceMs + SPEAK_AFTER_MS };
 }
 
-/** Nobody is heard at all. Then it is we who are cut off, unless somebody else answers. */
+/** No source reports at all. The watchdog assumes that it is isolated, unless the external service responds. */
 function judgeSilence({ outsideAnsweredAtMs }: Watched, nodes: readonly WatchedNode[]): Judgement {
   const isCutOff = outsideAnsweredAtMs !== undefined && outsideAnsweredAtMs < findSilentFromMs(nodes);
   const isPlanned = nodes.every((node) => node.isPlanned);
@@ -111,9 +114,9 @@ function judgeSilence({ outsideAnsweredAtMs }: Watched, nodes: readonly WatchedN
     ...timeSilence(nodes),
     notice: {
       users: `${countGuests(guests.all.length)} may be down.`,
-      failed: `Nothing is heard of any of ${nodes.length} nodes`,
-      done: "nobody is there who could say it",
-      remedy: "see whether the sites have power, and whether the line between them and this place works",
+      failed: `None of ${nodes.length} nodes has reported`,
+      done: "unknown, because no node is reporting",
+      remedy: "check that the sites have power, and that their network links to the watchdog work",
       details: [],
     },
   };
@@ -125,7 +128,9 @@ function judgeSilence({ outsideAnsweredAtMs }: Watched, nodes: readonly WatchedN
   };
 }
 
-/** Sites with several nodes, of which none is heard though some should be. A site that has only one is that node. */
+/**
+ * Lists sites with several nodes that are all silent, and not all in maintenance. A single-node site counts as that node.
+ */
 function listSilentSites(nodes: readonly WatchedNode[]): readonly string[] {
   return unite(nodes.map(({ site }) => site)).filter((site) => {
     const own = nodes.filter((node) => node.site === site);
@@ -148,19 +153,19 @@ function judgeSite(site: string, nodes: readonly WatchedNode[], operator: Watchd
   const guests = traceGuests(own, nodes);
   const notice: Notice = {
     users: sayUsers(guests),
-    failed: `Site ${site} is silent: nothing is heard of ${writeNames(own.map(({ name }) => name))}`,
+    failed: `Site ${site} is silent: no reports from ${writeNames(own.map(({ name }) => name))}`,
     done: sayDone(guests) + sayServiceLines(operator, guests),
-    remedy: "see to the site's power and to its lines; do not start its guests by hand while the site may come back",
+    remedy: "check the site's power and network links; do not start its VMs by hand while the site may come back",
     details: [],
   };
   return { ...shared, code: "SiteSilent", severity: "critical", notice };
 }
 
 const sayUnseen = (what: string): Notice => ({
-  users: "No guest is affected.",
-  failed: `${what} is heard by other nodes, but has not reached the watchdog`,
-  done: "nothing had to be done",
-  remedy: "see to the line between it and the watchdog: until it works, a fault there is told late or by others",
+  users: "No VM is affected.",
+  failed: `${what} is reachable from other nodes, but has not reached the watchdog`,
+  done: "no action was needed",
+  remedy: "check its network link to the watchdog: until it works, faults there are reported late or by other nodes",
   details: [],
 });
 
@@ -180,7 +185,7 @@ function judgeNode(
   const guests = traceGuests([node], nodes);
   const notice: Notice = {
     users: sayUsers(guests),
-    failed: `${name} is lost: nothing is heard of it`,
+    failed: `${name} is lost: it has not reported`,
     done: sayDone(guests) + sayServiceLines(operator, guests),
     remedy: (said.some(({ code }) => code === "AgentSilent") ? FAULTS.AgentSilent : FAULTS.HostSilent).remedy,
     details: unite(said.map(({ message }) => message)),
@@ -193,30 +198,31 @@ function judgeParts({ sources, expects, nowMs }: Watched): readonly WatchProblem
   const notices = {
     operator: {
       code: "OperatorSilent",
-      failed: "No operator is heard",
-      done: "guests that are protected stay so; nothing is protected anew and no standby is replaced",
-      remedy: "see why the operator's pods do not run, and whether they reach the watchdog: kubectl twinrun doctor",
+      failed: "No operator has reported",
+      done: "protected VMs stay protected; no new VM is protected and no standby is replaced",
+      remedy: "check that the operator's pods are running and can reach the watchdog: kubectl twinrun doctor",
     },
     monitoring: {
       code: "MonitoringSilent",
-      failed: "The alert of Prometheus that always fires stays away",
-      done: "the watchdog goes on without it",
-      remedy: "see whether Prometheus and its Alertmanager run, and whether the route to the watchdog is still there",
+      failed: "The always-firing Prometheus alert has been missing",
+      done: "the watchdog continues without it",
+      remedy: "check that Prometheus and its Alertmanager are running, and that the route to the watchdog still exists",
     },
   } as const;
   return expects.flatMap((part): readonly WatchProblem[] => {
     const heardAtMs = sources.find(({ name }) => name === part)?.heardAtMs ?? nowMs;
     const { code, ...sentences } = notices[part];
-    const notice = { users: "No guest is affected.", ...sentences, details: [] };
+    const notice = { users: "No VM is affected.", ...sentences, details: [] };
     const shared = { subject: part, code, severity: "warning", labels: {}, notice } as const;
     return nowMs - heardAtMs < SILENT_PART_MS ? [] : [{ ...shared, sinceMs: heardAtMs, waitMs: SILENT_PART_MS }];
   });
 }
 
 /**
- * Guests that ran, that a node which is heard is there for, and that nobody runs. Guests of lost nodes are lines of these nodes'
- * incidents; and what ran on a node whose agent was asked to end runs on there. A guest that stands still in the switch of its live
- * protection has run, too; the operator's last word about that counts also while the operator is silent.
+ * Lists guests that have run before, have a side on a reporting node, and run nowhere now. Guests of lost nodes belong
+ * to those nodes' incidents, and guests on a node whose agent shut down gracefully keep running. A guest paused in the
+ * cutover of its live protection has run too; the operator's last report of that stays valid while the operator is
+ * silent.
  */
 function listStopped(
   { everRan }: Watched,
@@ -239,7 +245,7 @@ function listStopped(
 const findStill = (operator: WatchdogReport | undefined, guest: string): ToldMigration | undefined =>
   operator?.migrations?.find((each) => each.guest === guest && each.isStill);
 
-/** The pause that the owner of a migrating guest has allowed is no incident. */
+/** A migrating guest's pause is not an incident while it is within the allowed maximum. */
 function judgeStopped(guest: string, operator: WatchdogReport | undefined, nowMs: number): WatchProblem {
   const down = sayGuestDown(guest, findAudience(operator, guest), nowMs);
   const still = findStill(operator, guest);
@@ -254,10 +260,10 @@ const sayGuestDown = (guest: string, audience: WatchProblem["labels"], nowMs: nu
   sinceMs: nowMs,
   waitMs: GUEST_WAIT_MS,
   notice: {
-    users: "1 guest is down.",
+    users: "1 VM is down.",
     failed: `No node runs ${guest}`,
-    done: "its nodes are there, and wait until one of them may run it",
-    remedy: "see what the guest waits for: kubectl twinrun describe, or the status of the agents of its nodes",
+    done: "its nodes are up, and are waiting until one of them may run it",
+    remedy: "check what the VM is waiting for: kubectl twinrun describe, or the status of the agents of its nodes",
     details: [],
   },
 });
@@ -265,10 +271,10 @@ const sayGuestDown = (guest: string, audience: WatchProblem["labels"], nowMs: nu
 function judgeQuorum(here: readonly WatchedNode[], nowMs: number): readonly WatchProblem[] {
   const cutOff = here.filter(({ news }) => news?.isQuorumSilent === true).map(({ name }) => name);
   const notice: Notice = {
-    users: "All guests run on, and none can change its node.",
-    failed: `No quorum answers guests of ${writeNames(cutOff)}`,
-    done: "they run on; if a node fails now, its guests stay down until the quorum answers",
-    remedy: "see to the quorum's replicas, their store and the way to them: kubectl twinrun doctor",
+    users: "All VMs are running, but none can fail over.",
+    failed: `The quorum is unreachable for VMs on ${writeNames(cutOff)}`,
+    done: "they keep running; if a node fails now, its VMs stay down until the quorum is reachable",
+    remedy: "check the quorum's replicas, their store and the network path to them: kubectl twinrun doctor",
     details: [],
   };
   const shared = { subject: "quorum", code: "FailoverFrozen", severity: "critical", labels: {} } as const;
@@ -296,7 +302,7 @@ function judgeFaults(
   });
 }
 
-/** What a node said last counts also while it is silent: a part that predicted a loss has not mended when the loss comes. */
+/** A silent node's last report still counts: a part that predicted a loss has not recovered when the loss occurs. */
 function judgeHardware(
   nodes: readonly WatchedNode[],
   operator: WatchdogReport | undefined,
@@ -325,7 +331,7 @@ function sayHardware(fault: ToldFault, part: string, nowMs: number): WatchProble
     sinceMs: nowMs,
     waitMs: SPEAK_AFTER_MS,
     notice: {
-      users: "No guest is down on account of it.",
+      users: "No VM is down because of it.",
       failed: `${sayPart(part)} of ${node} ${sayOutlook(predictsLoss)} (${code})`,
       done,
       remedy,
@@ -351,8 +357,8 @@ function sayFault(subject: string, faults: readonly ToldFault[], nowMs: number):
     sinceMs: nowMs,
     waitMs: SPEAK_AFTER_MS,
     notice: {
-      users: "No guest is down on account of it.",
-      failed: `${component} of ${writeNames(where)} ${code === "DiskSlow" ? "answers slowly" : "is out of service"} (${code})`,
+      users: "No VM is down because of it.",
+      failed: `${component} of ${writeNames(where)} ${code === "DiskSlow" ? "responds slowly" : "is out of service"} (${code})`,
       done,
       remedy,
       details: unite(faults.map(({ message }) => message)),

@@ -1,4 +1,4 @@
-/** What the watchdog can find wrong, and the sentences in which people are told of it. */
+/** Problem types of the watchdog, and their notification text. */
 export const INCIDENT_CODES = [
   "NodeLost",
   "NodeUnseen",
@@ -19,9 +19,9 @@ export const INCIDENT_CODES = [
 export type IncidentCode = (typeof INCIDENT_CODES)[number];
 export type Severity = "warning" | "critical";
 
-/** Sentences for people; see the catalogue of faults for the words. */
+/** Text of a notification; the fault catalogue has the wording. It is stored under the key "notice". */
 export type Notice = {
-  /** Whether users are affected. */
+  /** The impact on users. */
   readonly users: string;
   readonly failed: string;
   readonly done: string;
@@ -31,21 +31,21 @@ export type Notice = {
 };
 
 export type WatchProblem = {
-  /** Such as `node/node-a`; there is at most one trouble of a subject. */
+  /** Such as `node/node-a`; there is at most one problem per subject. */
   readonly subject: string;
   readonly code: IncidentCode;
   readonly severity: Severity;
   readonly labels: Readonly<Record<string, string>>;
   readonly sinceMs: number;
-  /** How long the trouble has to last before it is an incident. */
+  /** Time that the problem has to last before it becomes an incident. */
   readonly waitMs: number;
   readonly notice: Notice;
 };
 
 export type Judgement = {
   readonly troubles: readonly WatchProblem[];
-  /** Whether nothing can be said of this subject now: an incident of it is neither over nor anew. */
+  /** True if the subject's state is unknown, so that its incident is neither resolved nor reopened. */
   readonly isUnclear: (subject: string) => boolean;
-  /** Nobody is heard, and whether it is we who are cut off is not known yet. */
+  /** No source reports, and it is not yet known whether the watchdog itself is isolated. */
   readonly asksOutside: boolean;
 };

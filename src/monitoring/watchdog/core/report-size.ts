@@ -1,10 +1,12 @@
-/** Fits news into one message. The limit cannot be raised, because an older watchdog refuses a longer message whole. */
+/**
+ * Size budget of a watchdog report. The limit cannot be raised, because an older watchdog rejects a longer report entirely.
+ */
 import { type ToldAudience, type ToldMigration, type ToldServices } from "../../api/watchdog-report.ts";
 
 /** Counts at least as many bytes as the text has in UTF-8. */
 export const countNewsBytes = (text: string): number => text.replaceAll(/[^ -~]/g, "???").length;
 
-/** Hands out the bytes that are left of a message. */
+/** Allocates the remaining bytes of a report. */
 export class NewsRoom {
   #leftBytes: number;
 
@@ -12,14 +14,14 @@ export class NewsRoom {
     this.#leftBytes = bytes;
   }
 
-  /** Guests that stand still come first, because they are incidents. */
+  /** Paused guests come first, because they are incidents. */
   fitMigrations(migrations: readonly ToldMigration[]): ToldMigration[] {
     return migrations
       .toSorted((one, other) => Number(other.isStill) - Number(one.isStill))
       .filter((migration) => this.#take(measure(migration)));
   }
 
-  /** Services are named before any of them gets its sentences: a short notice is better than none. */
+  /** Lists all services before adding any messages: a short notification is better than none. */
   fitServices({ troubled, unclear }: ToldServices): ToldServices {
     const brief = troubled.map((whole) => ({ whole, short: { ...whole, says: "", remedy: "" } }));
     const named = brief.filter(({ short }) => this.#take(measure(short)));

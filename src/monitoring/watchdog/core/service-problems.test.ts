@@ -1,4 +1,4 @@
-/** From the statuses of ProtectedVMs, by the operator's news, to the alerts that leave the watchdog. */
+/** From the statuses of ProtectedVMs, through the operator's report, to the alerts that leave the watchdog. */
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { buildPairOn } from "../../../../test/fixtures/cluster/pairs-on.ts";
@@ -57,7 +57,7 @@ function buildVm(name: string, state: ProbeStatus["state"], given: Given = {}): 
 const encode = (protectedVms: readonly MonitoredVm[], pairs: readonly ReturnType<typeof buildPairOn>[] = []): string =>
   encodeOperatorNews({ nodes: [], agents: [], pairs, sitePairs: [], protectedVms });
 
-/** A stretch of time. Without `vms` the operator is silent, and so is a node that is null. */
+/** A time interval. Without `vms` the operator is silent, and so is a node that is null. */
 type Stretch = {
   readonly seconds?: number;
   readonly vms?: readonly MonitoredVm[];
@@ -68,7 +68,7 @@ type Stretch = {
 
 const db = ["db-0a1b2c3d"];
 
-/** The alerts that people are told of. Everybody tells every five seconds. */
+/** Returns the alerts that are sent. Every source reports every five seconds. */
 function play(...stretches: readonly Stretch[]): readonly Alert[] {
   const settings = { sites: { "": ["node-a", "node-b"] }, expects: [], hasOutside: false };
   const alerts: Alert[] = [];
@@ -85,7 +85,7 @@ function play(...stretches: readonly Stretch[]): readonly Alert[] {
       .map(([source, said]) => ({ source, news: present(parseWatchdogNews(JSON.stringify(said)), "valid news") }));
     for (const endMs = nowMs + seconds * 1_000; nowMs < endMs; nowMs += 5_000) {
       for (const event of events) {
-        const step = stepWatch(state, { tag: "heard", ...event }, settings, nowMs);
+        const step = stepWatch(state, { tag: "reportReceived", ...event }, settings, nowMs);
         state = step.state;
         alerts.push(...step.effects.map(({ incident }) => encodeAlert(incident, { details: false }, nowMs)));
       }
@@ -107,7 +107,7 @@ const [SLOW, FAILING, OVER] = ["TwinrunServiceSlow", "TwinrunServiceFailing", "o
 );
 const takenOver = { a: null, b: { runsAlone: db, peersSilent: ["node-a"] } };
 
-test("a slow service is one notice with the sentence and the remedy, however its figures change, and one more at its end", () => {
+test("a slow service is one notification with message and remedy, however its values change, and one more at its end", () => {
   const slower = [buildVm("db", "Slow", { slowdown: { ...waitsFor("Service pay"), says: "Other figures." } })];
   const alerts = play({ vms: slow }, { vms: slower }, { vms: well });
   expect(list(alerts)).toEqual([SLOW, OVER]);
@@ -118,7 +118,7 @@ test("a slow service is one notice with the sentence and the remedy, however its
   expect(alerts[0]?.labels).toMatchObject({ severity: "warning", namespace: "shop", name: "db" });
 });
 
-test("a failing service is critical, and its notice has the prober's remedy but nothing of the request", () => {
+test("a failing service is critical, and its notification has the prober's remedy but nothing of the request", () => {
   const vms = [...failing, buildVm("other", "Unknown")];
   expect(play({ vms })).toMatchObject([{ labels: { severity: "critical" }, annotations: { remedy: TROUBLE } }]);
   expect(encode(vms)).not.toContain("SECRET");
@@ -153,12 +153,12 @@ test.each<[string, readonly Stretch[], readonly (string | undefined)[]]>([
   expect(list(play(...stretches))).toEqual(expected);
 });
 
-test("the notice of a lost node names its guests whose services suffer", () => {
+test("the notification of a lost node names its guests with affected services", () => {
   const [lost] = play({ vms: well }, { vms: failing, ...takenOver });
   expect(lost?.annotations["done"]).toEqual(textWith("shop/db"));
 });
 
-test("a guest that has shut itself down is not told of", () => {
+test("a guest that has shut itself down is not reported", () => {
   const news = encode([buildVm("db", "Failing", { isDown: true })], [buildPairOn("db", { rests: true })]);
   expect(parseWatchdogNews(news)?.services).toEqual({ troubled: [], unclear: [], leftOutCount: 0 });
 });
@@ -216,7 +216,7 @@ describe("a tenant's labels", () => {
   const labelled = (state: ProbeStatus["state"]): readonly MonitoredVm[] => [buildVm("db", state, { notify })];
   const own = { source: "watchdog", team: "payments", guest: "db-0a1b2c3d" };
 
-  test("are on the notices of its service, unless they are Twinrun's own or Alertmanager would refuse them", () => {
+  test("are on the notifications of its service, unless they are Twinrun's own or Alertmanager would refuse them", () => {
     const ofService = { alertname: "TwinrunServiceSlow", incident: "service/shop/db", namespace: "shop", name: "db" };
     const expected = { ...own, ...ofService, severity: "warning" };
     expect(play({ vms: labelled("Slow") })[0]?.labels).toEqual(expected);
@@ -226,13 +226,13 @@ describe("a tenant's labels", () => {
     );
   });
 
-  test("are on the notice that its guest is down, also while the operator is silent", () => {
+  test("are on the notification that its guest is down, also while the operator is silent", () => {
     const [down] = play({ vms: labelled("Met") }, {}, { a: { standsBy: db } });
     const ofGuest = { alertname: "TwinrunGuestDown", incident: "guest/db-0a1b2c3d", severity: "critical" };
     expect(down?.labels).toEqual({ ...own, ...ofGuest });
   });
 
-  test("do not take the notice of a node away from its administrators", () => {
+  test("do not take the notification of a node away from its administrators", () => {
     const [lost] = play({ vms: labelled("Met") }, { vms: labelled("Met"), ...takenOver });
     expect(Object.keys(lost?.labels ?? {}).sort()).toEqual(["alertname", "incident", "node", "severity", "source"]);
   });
@@ -253,7 +253,7 @@ describe("the size of the message", () => {
     );
 
   test.each([20, 100, 1_000])(
-    "is kept with %i guests of one tenant in trouble, and another tenant is still told",
+    "stays within the limit with %i unhealthy guests of one tenant, and another tenant is still notified",
     (count) => {
       const text = encode([...many(count, "Slow", { namespace: "blog" }), ...slow]);
       expect(new TextEncoder().encode(text).length).toBeLessThanOrEqual(NEWS_BYTES_MAX);
@@ -263,17 +263,17 @@ describe("the size of the message", () => {
     },
   );
 
-  test("has room for the labels of 500 guests", () => {
+  test("has space for the labels of 500 guests", () => {
     expect(parseWatchdogNews(encode(many(500, "Met")))?.audiences?.[0]?.guests).toHaveLength(500);
   });
 
-  test("ends no incident of a guest that there is no room for", () => {
+  test("ends no incident of a guest that does not fit", () => {
     const crowded = [...many(200, "Failing"), ...slow];
     expect(list(play({ vms: slow }, { vms: crowded, seconds: 40 }))).toEqual([SLOW]);
   });
 });
 
-test("a watchdog passes over what a newer operator adds to its news", () => {
+test("a watchdog ignores fields that a newer operator adds to its report", () => {
   const news = { nodes: [{ name: "node-a" }], services: { troubled: [], unclear: [], more: 1 }, ofTomorrow: [{}] };
   expect(parseWatchdogNews(JSON.stringify(news))?.nodes).toHaveLength(1);
 });

@@ -1,4 +1,4 @@
-/** Services that are slow or fail, as the operator tells of them. */
+/** Problem rules for slow or failing services, based on the operator's report. */
 import { keepNoticeLabels } from "../../../api/notice-labels.ts";
 import { type ToldService, type ToldServices, type WatchdogReport } from "../../api/watchdog-report.ts";
 import { type GuestLines, traceGuests, writeNames } from "./guest-lines.ts";
@@ -13,12 +13,12 @@ type ServiceFacts = {
   /** Undefined while the operator is silent. */
   readonly operator: WatchdogReport | undefined;
   readonly nodes: readonly WatchedNode[];
-  /** Guests that are incidents of their own because nobody runs them. */
+  /** Guests that are incidents of their own because no node runs them. */
   readonly stopped: readonly string[];
   readonly nowMs: number;
 };
 
-/** An incident ends only when the operator is heard and has measured that the service is well, or no longer probes it. */
+/** An incident ends only when the operator reports that the service is healthy, or no longer probes it. */
 export function judgeServices(facts: ServiceFacts): Pick<Judgement, "troubles" | "isUnclear"> {
   const { operator, nodes, stopped, nowMs } = facts;
   const services = operator?.services ?? { troubled: [], unclear: [], leftOutCount: 0 };
@@ -33,11 +33,11 @@ export function judgeServices(facts: ServiceFacts): Pick<Judgement, "troubles" |
   };
 }
 
-/** The tenant's labels for notices about the guest. The operator's last word counts, also while it is silent. */
+/** The tenant's labels for notifications about the guest. The operator's last report counts, even while it is silent. */
 export const findAudience = (operator: WatchdogReport | undefined, guest: string): Record<string, string> =>
   keepNoticeLabels(operator?.audiences?.find(({ guests }) => guests.includes(guest))?.labels);
 
-/** What is added to the notice of a lost node or site, whose guests have no incidents of their own. */
+/** A suffix for the notification of a lost node or site, whose guests have no incidents of their own. */
 export function sayServiceLines(operator: WatchdogReport | undefined, { alone }: GuestLines): string {
   const own = operator?.services?.troubled.filter(({ guest }) => alone.includes(guest)) ?? [];
   return own.length === 0
@@ -45,7 +45,7 @@ export function sayServiceLines(operator: WatchdogReport | undefined, { alone }:
     : `; slow or failing: ${writeNames(own.map(({ namespace, name }) => `${namespace}/${name}`))}`;
 }
 
-/** Guests with a side on a node that somebody works on, and guests that a lost node has left down or without protection. */
+/** Guests with a side on a node in maintenance, and guests that a lost node has left down or without protection. */
 function listExcused(nodes: readonly WatchedNode[]): readonly string[] {
   const lost = nodes.filter(({ isSilent, isHeardByPeers }) => isSilent && !isHeardByPeers);
   const planned = nodes.filter(({ isPlanned }) => isPlanned);
@@ -61,7 +61,7 @@ function sayService(service: ToldService, { leftOutCount }: ToldServices, nowMs:
   const more =
     leftOutCount === 0
       ? ""
-      : `; the operator had no room to tell of ${leftOutCount} more guests: kubectl twinrun slow -A`;
+      : `; ${leftOutCount} more VMs did not fit into the operator's report: kubectl twinrun slow -A`;
   return {
     subject: subjectOf(service),
     code: isFailing ? "ServiceFailing" : "ServiceSlow",
@@ -83,7 +83,7 @@ function saySlow(service: ToldService): Notice {
   return {
     users: `${says === "" ? `Users of ${name} wait longer than they should.` : says}${sayDependents(service)}`,
     failed: `Probe ${probe} of ${namespace}/${name} is slow`,
-    done: "nothing: Twinrun moves no guest for being slow",
+    done: "nothing: Twinrun does not move a VM for being slow",
     remedy: remedy === "" ? `see where the time is lost: ${writeCommand(service)}` : remedy,
     details: [],
   };
@@ -92,9 +92,9 @@ function saySlow(service: ToldService): Notice {
 function sayFailing(service: ToldService): Notice {
   const { namespace, name, probe, remedy } = service;
   return {
-    users: `${name} runs, but answers wrongly or not at all.${sayDependents(service)}`,
+    users: `${name} is running, but responds incorrectly or not at all.${sayDependents(service)}`,
     failed: `Probe ${probe} of ${namespace}/${name} fails`,
-    done: "nothing: Twinrun neither moves nor restarts a guest for a probe that fails",
+    done: "nothing: Twinrun neither moves nor restarts a VM for a probe that fails",
     remedy: remedy === "" ? `see why the probe fails: ${writeCommand(service)}` : remedy,
     details: [],
   };

@@ -1,4 +1,6 @@
-/** What the operator tells the watchdog of the guests' services: which are slow or fail, and who is to be notified of a guest. */
+/**
+ * Service part of the operator's report to the watchdog: slow or failing services, and each guest's notification labels.
+ */
 import { type MonitoringSpec } from "../../../api/monitoring.ts";
 import { type ProbeStatus, type Slowdown } from "../../../api/monitoring-status.ts";
 import { keepNoticeLabels } from "../../../api/notice-labels.ts";
@@ -20,7 +22,7 @@ type ServingGuest = {
   readonly guest: string;
   readonly state: ProbeStatus["state"] | "Slowed" | "Down";
   readonly probe: ProbeStatus | undefined;
-  /** The slowdown that lasts. */
+  /** The ongoing slowdown. */
   readonly slowdown: Slowdown | undefined;
   readonly spec: MonitoringSpec;
 };
@@ -30,7 +32,7 @@ type Guests = ReadonlyMap<string, ServingGuest>;
 const keyOf = ({ namespace, name }: Pick<ServingGuest, "namespace" | "name">): string => `${namespace}/${name}`;
 const isTroubled = ({ state }: ServingGuest): boolean => state === "Slow" || state === "Failing";
 
-/** The whole news, the most urgent first. */
+/** Builds the complete report, the most urgent first. */
 export function buildServiceNews(protectedVms: readonly MonitoredVm[], pairs: readonly PairLike[]): ToldServices {
   const ended = new Set(
     pairs.filter((pair) => listLatest(pair).some(({ role }) => role === "ended")).map(({ metadata }) => metadata.name),
@@ -108,8 +110,8 @@ function judgeServing(
 }
 
 /**
- * Follows the blame along `dependsOn`. Guests that blame one another in a circle all come to the first of them by name. `roots` has
- * the root of every guest that was passed before, and gains those on this way, so that each guest is passed once.
+ * Finds the root cause along `dependsOn`. In a cycle it is the first guest by name. `roots` memoizes the results, so
+ * that each guest is visited once.
  */
 function findRoot(guest: ServingGuest, guests: Guests, roots: Map<ServingGuest, ServingGuest>): ServingGuest {
   const passed = new Set<ServingGuest>();
@@ -128,7 +130,7 @@ function findRoot(guest: ServingGuest, guests: Guests, roots: Map<ServingGuest, 
   return root;
 }
 
-/** A failure is put down to a dependency that fails or is down, and a slowdown to one only if the diagnosis says so. */
+/** A failure is attributed to a dependency that fails or is down, and a slowdown to one only if the diagnosis says so. */
 function findBlamed({ namespace, spec, state, slowdown }: ServingGuest, guests: Guests): ServingGuest | undefined {
   const dependencies = (spec.dependsOn ?? []).flatMap(
     ({ protectedVm: name = "" }) => guests.get(keyOf({ namespace, name })) ?? [],
@@ -165,7 +167,7 @@ function tellService(root: ServingGuest, own: readonly ServingGuest[]): ToldServ
 
 type Sentences = Pick<ToldService, "probe" | "says" | "remedy">;
 
-/** The trouble of a probe that fails is a sentence of the prober, which repeats nothing of the guest's answer but its code. */
+/** A failing probe's problem is the prober's message, which contains nothing of the guest's response but its code. */
 const tellFailure = (probe: ProbeStatus | undefined): Sentences => ({
   probe: probe?.name ?? "",
   says: "",
@@ -180,7 +182,7 @@ function tellSlowdown({ slowdown, probe }: ServingGuest): Sentences {
   return { probe: slowdown.probe, says: slowdown.says, remedy };
 }
 
-/** Namespaces take turns, so that the many troubles of one tenant do not push those of another out of the message. */
+/** Namespaces take turns, so that the many problems of one tenant do not push those of another out of the message. */
 function takeTurns(services: readonly ToldService[]): ToldService[] {
   const urgent = services.toSorted((one, other) => Number(other.isFailing) - Number(one.isFailing));
   return [...Map.groupBy(urgent, ({ namespace }) => namespace).values()]

@@ -18,12 +18,12 @@ import {
 
 const tell = (news: object): WatchdogReport => present(parseWatchdogNews(JSON.stringify(news)), "the news are valid");
 
-/** What each source tells at a second; undefined: it is silent. */
+/** The report of each source at a given second; undefined if it is silent. */
 type World = Readonly<Record<string, (second: number) => object | undefined>>;
 type Given = Partial<WatchSettings> & {
   readonly seconds?: number;
   readonly outsideAnswers?: boolean;
-  /** In this second another process goes on, after twenty seconds without any. */
+  /** In this second the watchdog restarts, after twenty seconds of downtime. */
   readonly restartAt?: number;
 };
 
@@ -31,7 +31,7 @@ const LOST_AT = 60;
 const before = (news: object, later?: object) => (second: number) => (second < LOST_AT ? news : later);
 const always = (news: object) => () => news;
 
-/** Plays a world second by second. Sources tell every ten seconds, one after the other, and at once when something has changed. */
+/** Simulates a scenario second by second. Sources report every ten seconds, staggered, and at once after a change. */
 function play(world: World, given: Given = {}): readonly (WatchEffect & { readonly second: number })[] {
   const { seconds = 400, outsideAnswers, restartAt, ...others } = given;
   const settings = { sites: undefined, expects: [], hasOutside: outsideAnswers !== undefined, ...others };
@@ -47,12 +47,12 @@ function play(world: World, given: Given = {}): readonly (WatchEffect & { readon
       const news = sayAt(second);
       const text = JSON.stringify(news);
       if (news !== undefined && (text !== told.get(source) || (second + 3 * index) % (TELL_EVERY_MS / 1_000) === 0)) {
-        events.push({ tag: "heard", source, news: tell(news) });
+        events.push({ tag: "reportReceived", source, news: tell(news) });
         told.set(source, text);
       }
     });
     if (outsideAnswers === true) {
-      events.push({ tag: "outsideAnswered" });
+      events.push({ tag: "externalResponded" });
     }
     if (second === restartAt) {
       state = resumeWatch(JSON.parse(JSON.stringify(state)) as WatchState, second * 1_000);
@@ -81,8 +81,8 @@ const fourNodes = (later: (node: string) => object | undefined): World =>
   Object.fromEntries(["a", "b", "c", "d"].map((name) => [`node/node-${name}`, before({}, later(name))]));
 const sites = { east: ["node-a", "node-b"], west: ["node-c", "node-d"] };
 
-describe("what is one incident", () => {
-  test.each([1, 10, 100])("a lost node with %i guests is one, told within 30 s", (count) => {
+describe("grouping into one incident", () => {
+  test.each([1, 10, 100])("a lost node with %i guests is one, reported within 30 s", (count) => {
     const [first, ...others] = play(twoNodes(count));
     expect(others).toEqual([]);
     expect(list(first === undefined ? [] : [first])).toEqual(["opened node/node-a NodeLost critical"]);
@@ -91,13 +91,13 @@ describe("what is one incident", () => {
     expect(first?.incident.notice.users).toEqual(textWith(count === 1 ? [] : String(count)));
   });
 
-  test("a slow disk is not said to be out of service", () => {
+  test("a slow disk is not reported as out of service", () => {
     const faults = [{ node: "node-a", component: "disk/data", code: "DiskSlow", firstAt: "2026-01-31T08:00:00Z" }];
     const [opened] = play({ "node/node-a": before({}, { faults }) });
     expect(opened?.incident.notice.failed).toEqual(textWith("disk/data", "node-a", "DiskSlow"));
   });
 
-  test("a guest of a lost node that nobody runs is a line of it", () => {
+  test("a guest of a lost node that runs nowhere is part of the node's incident", () => {
     const world = {
       ...twoNodes(2),
       "node/node-b": before({ standsBy: guests(2) }, { standsBy: guests(2), peersSilent: ["node-a"] }),
@@ -115,7 +115,7 @@ describe("what is one incident", () => {
       ["opened node/node-a NodeLost warning"],
     ],
     [
-      "a node is silent here, and a peer hears it",
+      "a node is silent here, and a peer reaches it",
       { "node/node-a": before({}), "node/node-b": always({ peersHeard: ["node-a"] }) },
       {},
       ["opened node/node-a NodeUnseen warning"],
@@ -127,18 +127,23 @@ describe("what is one incident", () => {
       ["opened site/east SiteSilent critical"],
     ],
     [
-      "they are silent here, and the other site hears them",
+      "they are silent here, and the other site reaches them",
       fourNodes((node) => ("cd".includes(node) ? { peersHeard: ["node-a", "node-b"] } : undefined)),
       { sites },
       ["opened site/east SiteUnseen warning"],
     ],
     [
-      "everybody is silent, and the outside answers",
+      "everybody is silent, and the external service responds",
       fourNodes(() => undefined),
       { sites, outsideAnswers: true },
       ["opened everything EverythingSilent critical"],
     ],
-    ["everybody is silent, and so is the outside", fourNodes(() => undefined), { sites, outsideAnswers: false }, []],
+    [
+      "everybody is silent, and so is the external service",
+      fourNodes(() => undefined),
+      { sites, outsideAnswers: false },
+      [],
+    ],
     [
       "the operator is silent",
       { operator: before({ nodes: [{ name: "node-a" }] }), "node/node-a": always({}) },
@@ -155,13 +160,13 @@ describe("what is one incident", () => {
       [],
     ],
     [
-      "the alert that always fires stays away",
+      "the always-firing alert is missing",
       { monitoring: before({}), "node/node-a": always({}) },
       { expects: ["monitoring"], seconds: 700 },
       ["opened monitoring MonitoringSilent warning"],
     ],
     [
-      "a guest that ran is run by nobody",
+      "a guest that has run before runs nowhere",
       { "node/node-a": before({ runs: ["web"] }, { standsBy: ["web"] }), "node/node-b": always({ standsBy: ["web"] }) },
       {},
       ["opened guest/web GuestDown critical"],
@@ -172,9 +177,9 @@ describe("what is one incident", () => {
       {},
       [],
     ],
-    ["a guest is being made", { "node/node-a": always({ standsBy: ["web"] }) }, {}, []],
+    ["a guest is being created", { "node/node-a": always({ standsBy: ["web"] }) }, {}, []],
     [
-      "no quorum answers",
+      "the quorum is unreachable",
       { "node/node-a": before({}, { isQuorumSilent: true }), "node/node-b": always({}) },
       {},
       ["opened quorum FailoverFrozen critical"],
@@ -229,7 +234,7 @@ describe("a guest that is being protected while it runs", () => {
   test.each([
     [300, 16],
     [60_000, 75],
-  ])("with a pause of %i ms is down when it has stood still for %i s", (maxPauseMs, seconds) => {
+  ])("with a pause of %i ms is down when it has been paused for %i s", (maxPauseMs, seconds) => {
     const effects = play({ ...world, operator: before(copying, tellOf({ phase: "Switch" }, {}, maxPauseMs)) });
     expect(list(effects)).toEqual(["opened guest/web GuestDown critical"]);
     expect(effects[0]?.second).toBe(LOST_AT + seconds);
@@ -240,7 +245,7 @@ describe("a guest that is being protected while it runs", () => {
     ["node-b", "copied", copying, textWith()],
     ["node-a", "copied", copying, textWith("1")],
     ["node-b", "switched", switching, textWith("1")],
-  ])("is a line of the incident of %s, which is lost while it is %s", (node, _phase, later, users) => {
+  ])("is part of the incident of %s, which is lost while it is %s", (node, _phase, later, users) => {
     const operator = (second: number): object => (second < LOST_AT + 10 ? copying : later);
     const effects = play({ ...world, operator, [`node/${node}`]: before(migrates) });
     expect(list(effects)).toEqual([`opened node/${node} NodeLost critical`]);
@@ -248,7 +253,7 @@ describe("a guest that is being protected while it runs", () => {
   });
 });
 
-describe("planned work is none", () => {
+describe("planned maintenance is not an incident", () => {
   test("a node in maintenance is switched off", () => {
     const nodes = [{ name: "node-a", isPlanned: true }, { name: "node-b" }];
     expect(play({ ...twoNodes(), operator: always({ nodes }) })).toEqual([]);
@@ -266,16 +271,16 @@ describe("planned work is none", () => {
   });
 
   test.each([
-    ["does not come back is told after five minutes", (second: number) => second < LOST_AT, 450],
-    ["is lost just after it is told as any other", (second: number) => second < 151, 180],
-    ["is back and is lost again is told as any other", (second: number) => second < LOST_AT || second === 200, 230],
+    ["does not come back is reported after five minutes", (second: number) => second < LOST_AT, 450],
+    ["is lost just after it is reported as any other", (second: number) => second < 151, 180],
+    ["is back and is lost again is reported as any other", (second: number) => second < LOST_AT || second === 200, 230],
   ])("a node whose maintenance has ended and that %s", (_, isUp, second) => {
     const effects = play(endMaintenance(150, isUp), { seconds: 500 });
     expect(list(effects)).toEqual(["opened node/node-a NodeLost warning"]);
     expect(effects[0]?.second).toBeCloseTo(second, -1);
   });
 
-  test("an agent is replaced, while its guests run on beside it", () => {
+  test("an agent is replaced, while its guests keep running", () => {
     const agent = (second: number): object | undefined =>
       second < LOST_AT || second > 180
         ? { runs: ["web"] }
@@ -286,25 +291,25 @@ describe("planned work is none", () => {
   });
 });
 
-describe("the end", () => {
+describe("the resolution", () => {
   const back = (from: number): World => ({
     "node/node-a": (second) => (second < LOST_AT || second >= from ? {} : undefined),
     "node/node-b": always({}),
   });
 
-  test("is told once, also by the next process", () => {
+  test("is reported once, also by the next process", () => {
     const expected = ["opened node/node-a NodeLost warning", "ended node/node-a NodeLost warning"];
     expect(list(play(back(150)))).toEqual(expected);
     expect(list(play(back(150), { restartAt: 120 }))).toEqual(expected);
   });
 
-  test("is told once although its peers hear it before the watchdog does", () => {
+  test("is reported once although its peers reach it before the watchdog does", () => {
     const peer = (second: number): object => (second < LOST_AT || second > 140 ? { peersHeard: ["node-a"] } : {});
     const effects = play({ ...back(150), "node/node-b": peer });
     expect(list(effects)).toEqual(["opened node/node-a NodeLost warning", "ended node/node-a NodeLost warning"]);
   });
 
-  test("of what comes and goes is told when it was calm for five minutes", () => {
+  test("of a flapping problem is reported after five stable minutes", () => {
     // It is silent for a minute, again and again, for twenty minutes.
     const world = {
       ...back(0),
@@ -315,14 +320,14 @@ describe("the end", () => {
     expect(effects.at(-1)?.second).toBeGreaterThan(1_440);
   });
 
-  test("is not told because the watchdog itself is cut off", () => {
+  test("is not reported because the watchdog itself is isolated", () => {
     const world = { "node/node-a": before({}), "node/node-b": (second: number) => (second < 200 ? {} : undefined) };
     const given = { outsideAnswers: false, seconds: 900 };
     expect(list(play(world, given))).toEqual(["opened node/node-a NodeLost warning"]);
   });
 });
 
-describe("what fell silent together and comes back one by one", () => {
+describe("an outage whose nodes return one by one", () => {
   /** Each node is away until its second, and never if it has none. */
   const awayUntil = (seconds: readonly number[]): World =>
     Object.fromEntries(
@@ -356,15 +361,15 @@ describe("what fell silent together and comes back one by one", () => {
   });
 });
 
-test("a process that stood still takes nobody for silent", () => {
+test("a watchdog that was suspended treats no source as silent", () => {
   const settings = { sites: undefined, expects: [], hasOutside: false };
-  const heard: WatchdogEvent = { tag: "heard", source: "node/node-a", news: tell({}) };
+  const heard: WatchdogEvent = { tag: "reportReceived", source: "node/node-a", news: tell({}) };
   const first = stepWatch(startWatch(0), heard, settings, 0).state;
   const { state } = stepWatch(first, { tag: "timePassed" }, settings, 3_600_000);
   expect(state.incidents).toEqual([]);
 });
 
-test("only names, codes and the catalogue's sentences leave, unless details are wanted", () => {
+test("only names, codes and catalogue messages are sent, unless details are enabled", () => {
   const fault = { node: "node-a", component: "disk/root", code: "DiskFailed", firstAt: "2026-01-31T08:00:00Z" };
   const news = { faults: [{ ...fault, message: "SECRET-PATH", done: "SECRET-DONE", remedy: "SECRET-REMEDY" }] };
   const [opened] = play({ "node/node-a": before({}, news), "node/node-b": always({}) });
@@ -374,7 +379,7 @@ test("only names, codes and the catalogue's sentences leave, unless details are 
   expect(write(true)).toContain("SECRET-PATH");
 });
 
-test("in any order of news there is one incident of a subject at most, and each one ends", () => {
+test("in any order of reports there is one incident of a subject at most, and each one ends", () => {
   const names = ["node-a", "node-b", "node-c"];
   const some = fc.subarray(names);
   const guest = fc.subarray(["web", "db"]);
@@ -430,12 +435,12 @@ test("in any order of news there is one incident of a subject at most, and each 
       };
       for (const { waits, source, news: said } of happenings) {
         wait(waits);
-        step(source === "outside" ? { tag: "outsideAnswered" } : { tag: "heard", source, news: tell(said) });
+        step(source === "outside" ? { tag: "externalResponded" } : { tag: "reportReceived", source, news: tell(said) });
       }
       for (let round = 0; round < 40; round += 1) {
         wait(10);
         [...names.map((name) => `node/${name}`), "operator", "monitoring"].forEach((source) => {
-          step({ tag: "heard", source, news: tell({}) });
+          step({ tag: "reportReceived", source, news: tell({}) });
         });
       }
       expect([...open]).toEqual([]);

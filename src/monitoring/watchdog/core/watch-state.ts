@@ -1,13 +1,13 @@
 /**
- * What the watchdog knows and says: news and time in, incidents out.
+ * The watchdog's state machine: reports and time in, incidents out.
  *
- *   no incident --a trouble--> waiting --it lasts--> open --calm for a while--> over
+ *   no incident --a problem--> pending --it lasts--> open --absent for a while--> resolved
  *                                 |                   |
- *                                 +--it is gone--> nothing    a graver or another trouble of the same subject: over, and open anew
+ *                                 +--it is gone--> nothing    a worse or different problem of the subject: resolved and reopened
  *
- * There is at most one incident of a subject that waits or is open. One that comes back soon after it was over stays open until it
- * was calm for five minutes, so that what flaps sends no flood. Times are of one clock that only moves forward while a process runs;
- * a process that stood still has heard nobody meanwhile, and counts that time for none of them.
+ * A subject has at most one pending or open incident. One that recurs soon after its resolution stays open until its problem has
+ * been absent for five minutes, which damps flapping. Times are of one clock that only moves forward while a process runs;
+ * time in which the process was suspended does not count as silence of any source.
  */
 import { type WatchdogReport } from "../../api/watchdog-report.ts";
 import { unite } from "./guest-lines.ts";
@@ -20,25 +20,25 @@ import { judgeCertificates } from "./certificate-problems.ts";
 
 export type Incident = Omit<WatchProblem, "sinceMs" | "waitMs"> & {
   readonly startedAtMs: number;
-  /** Undefined until the trouble has lasted long enough for people to be notified. */
+  /** Undefined until the problem has lasted long enough for people to be notified. */
   readonly openedAtMs?: number | undefined;
-  /** The trouble came to light when a silence ended, and may be gone by this time without anybody's help. */
+  /** Earliest opening of a problem that appeared when a silence ended, and may clear by itself. */
   readonly notBeforeMs?: number | undefined;
-  readonly calmSinceMs?: number | undefined;
+  readonly calmSinceMs?: number | undefined; // Start of the problem's absence.
   readonly endedAtMs?: number | undefined;
-  /** The incident was found at an Alertmanager by a watchdog that knows nothing else yet. */
+  /** The incident was restored from an Alertmanager by a watchdog without a state file. */
   readonly isAdopted?: boolean | undefined;
 };
 
 export type WatchState = {
   readonly sources: readonly WatchSource[];
-  /** Those that wait and those that are open. */
+  /** Pending and open incidents. */
   readonly incidents: readonly Incident[];
-  /** Incidents that are over, the newest first. */
+  /** Resolved incidents, the newest first. */
   readonly past: readonly Incident[];
   readonly everRan: readonly string[];
-  readonly outsideAnsweredAtMs?: number | undefined;
-  /** When a silence ended last. */
+  readonly outsideAnsweredAtMs?: number | undefined; // Last response of the external heartbeat service.
+  /** End of the most recent silence. */
   readonly returnedAtMs?: number | undefined;
   readonly steppedAtMs: number;
 };
@@ -46,15 +46,15 @@ export type WatchState = {
 export type WatchSettings = {
   readonly sites: WatchedSites | undefined;
   readonly expects: readonly ("operator" | "monitoring")[];
-  /** Whether a service outside is asked. */
+  /** True if an external heartbeat service is configured. */
   readonly hasOutside: boolean;
-  /** The watchdog's own. */
+  /** The watchdog's own certificates. */
   readonly certificates?: readonly CertificateExpiry[];
 };
 
 export type WatchdogEvent =
-  | { readonly tag: "heard"; readonly source: string; readonly news: WatchdogReport }
-  | { readonly tag: "outsideAnswered" }
+  | { readonly tag: "reportReceived"; readonly source: string; readonly news: WatchdogReport }
+  | { readonly tag: "externalResponded" }
   /** The watchdog sends this event once a second. */
   | { readonly tag: "timePassed" };
 
@@ -62,7 +62,7 @@ export type WatchEffect = { readonly tag: "opened" | "ended"; readonly incident:
 export type WatchStep = {
   readonly state: WatchState;
   readonly effects: readonly WatchEffect[];
-  /** Whether the watchdog has to find out now if the outside service answers. */
+  /** True if the watchdog should ping the external service now. */
   readonly asksOutside: boolean;
 };
 
@@ -88,7 +88,7 @@ export const resumeWatch = (state: WatchState, nowMs: number): WatchState => ({
   outsideAnsweredAtMs: undefined,
 });
 
-/** Goes on with incidents that an earlier watchdog has told of, whose file is lost. */
+/** Adopts the incidents of an earlier watchdog whose state file is lost. */
 export function adoptIncidents(state: WatchState, found: readonly Incident[]): WatchState {
   const known = new Set(state.incidents.map(({ subject }) => subject));
   const adopted = found.filter(
@@ -115,7 +115,7 @@ export function stepWatch(before: WatchState, event: WatchdogEvent, settings: Wa
 const skipGap = (state: WatchState, nowMs: number): WatchState =>
   Math.abs(nowMs - state.steppedAtMs) <= STEP_MS_MAX ? { ...state, steppedAtMs: nowMs } : passOver(state, nowMs);
 
-/** The time since the last step counts for nobody. */
+/** Excludes the time since the last step from every source's silence. */
 function passOver(state: WatchState, nowMs: number): WatchState {
   const gapMs = nowMs - state.steppedAtMs;
   if (gapMs < 0) {
@@ -125,7 +125,7 @@ function passOver(state: WatchState, nowMs: number): WatchState {
   return { ...state, sources, steppedAtMs: nowMs };
 }
 
-/** Follows a clock that was set back, so that no stored time delays a notification. `openedAtMs` stays: it identifies a notice. */
+/** Follows a clock that was set back, so that no stored time delays a notification. `openedAtMs` stays: it is an identifier. */
 function shiftTimes(state: WatchState, byMs: number): WatchState {
   const shift = (ms: number | undefined): number | undefined => (ms === undefined ? undefined : ms + byMs);
   const shiftIncident = (incident: Incident): Incident => ({
@@ -151,7 +151,7 @@ function shiftTimes(state: WatchState, byMs: number): WatchState {
 }
 
 function noteReturn(state: WatchState, event: WatchdogEvent, nowMs: number): WatchState {
-  const source = event.tag === "heard" ? event.source : undefined;
+  const source = event.tag === "reportReceived" ? event.source : undefined;
   return event.tag !== "timePassed" && endsSilence(state.sources, source, nowMs)
     ? { ...state, returnedAtMs: nowMs }
     : state;
@@ -159,7 +159,7 @@ function noteReturn(state: WatchState, event: WatchdogEvent, nowMs: number): Wat
 
 function takeEvent(state: WatchState, event: WatchdogEvent, nowMs: number): WatchState {
   switch (event.tag) {
-    case "heard": {
+    case "reportReceived": {
       const { source: name, news } = event;
       const others = state.sources.filter((source) => source.name !== name);
       const sources = [...others, { name, news, heardAtMs: nowMs }];
@@ -168,14 +168,14 @@ function takeEvent(state: WatchState, event: WatchdogEvent, nowMs: number): Watc
       const everRan = unite([...state.everRan, ...news.runs, ...news.runsAlone]).filter((guest) => kept.has(guest));
       return { ...state, sources, everRan };
     }
-    case "outsideAnswered":
+    case "externalResponded":
       return { ...state, outsideAnsweredAtMs: nowMs };
     case "timePassed":
       return state;
   }
 }
 
-/** Begins to wait for expected sources that were never heard, and forgets sources that are no longer expected. */
+/** Begins to wait for expected sources that have never reported, and forgets sources that are no longer expected. */
 function expectAll(
   sources: readonly WatchSource[],
   { sites, expects }: WatchSettings,
@@ -207,7 +207,7 @@ function settle(state: WatchState, judgement: Judgement, nowMs: number): WatchSt
   return { state: { ...state, incidents, past }, effects, asksOutside };
 }
 
-/** What becomes of an incident; undefined: it was none yet, and is gone. */
+/** Returns an incident's next state; undefined if it was pending and its problem is gone. */
 function goOn(
   incident: Incident,
   { troubles, isUnclear }: Judgement,
@@ -248,8 +248,8 @@ function openInTime(incident: Incident, troubles: readonly WatchProblem[], nowMs
 }
 
 /**
- * Less grave than it was is no news. So a node that comes back, which its peers hear first, is not taken for one that only the
- * watchdog does not hear.
+ * A lower severity does not replace an incident. So a returning node, which its peers reach first, is not mistaken for
+ * one that only the watchdog cannot see.
  */
 const isOther = (incident: Incident, { code, severity }: WatchProblem): boolean =>
   (incident.severity === "warning" && severity === "critical") ||

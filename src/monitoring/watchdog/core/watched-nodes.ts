@@ -1,13 +1,13 @@
 /**
- * The nodes as the watchdog knows them: which are silent, and what others say of them. Silence is measured by the watchdog's own
- * clock alone, from the moment at which it last heard of somebody.
+ * The watchdog's view of the nodes: which are silent, and what their peers report. Silence is measured only by the
+ * watchdog's own clock, from the last report that it received.
  */
 import { TELL_EVERY_MS, type WatchdogReport } from "../../api/watchdog-report.ts";
 
-/** A sender of reports: `node/NAME`, `operator`, or `monitoring`, which only says that it is there. */
+/** A sender of reports: `node/NAME`, `operator`, or `monitoring`, which only sends heartbeats. */
 export type WatchSource = {
   readonly name: string;
-  /** The latest report; undefined for a source that is expected and was never heard. */
+  /** The latest report, received at `heardAtMs`; undefined for an expected source that has never reported. */
   readonly news: WatchdogReport | undefined;
   readonly heardAtMs: number;
   /** When the node was last both silent and in maintenance; undefined if it has reported since. */
@@ -23,22 +23,22 @@ export type WatchedNode = {
   readonly news: WatchdogReport | undefined;
   readonly heardAtMs: number;
   readonly isSilent: boolean;
-  /** Somebody works on it, it still boots after such work, or its agent was asked to end a moment ago. */
+  /** The node is in maintenance, is booting after one, or its agent recently shut down gracefully. */
   readonly isPlanned: boolean;
-  /** Another node, which the watchdog hears, still hears this node. */
+  /** A node that reports to the watchdog still reaches this node. */
   readonly isHeardByPeers: boolean;
   /** The time from which the node counts as silent. */
   readonly silentFromMs: number;
 };
 
-/** The silence of a host or an agent is judged here, by who hears it and who does not. */
+/** Fault codes that the watchdog evaluates itself, from which sources still reach the node. */
 export const JUDGED_BY_SILENCE = ["HostSilent", "NodeAway", "AgentSilent"];
 
 /** A node counts as silent after two missed messages. */
 const SILENT_MS = 2.5 * TELL_EVERY_MS;
 /** One missed message is enough if a peer has lost the node too. */
 const SILENT_WITH_PEERS_MS = 1.5 * TELL_EVERY_MS;
-/** A node that was never heard may be on its way into the cluster, unless a peer has lost it. */
+/** A node that has never reported may still be joining the cluster, unless a peer has lost it. */
 const NEVER_HEARD_MS = 5 * 60_000;
 /** An agent that is replaced, or a host that boots, is back by then. */
 const LEAVING_MS = 10 * 60_000;
@@ -90,11 +90,11 @@ export function listWatchedNodes(
   });
 }
 
-/** What nodes that are heard say of others. */
+/** The state of nodes according to their reporting peers. */
 type PeerWords = {
   readonly heard: ReadonlySet<string>;
   readonly silent: ReadonlySet<string>;
-  /** Nodes that were heard before and fell silent. */
+  /** Nodes that were reachable before and fell silent. */
   readonly lost: ReadonlySet<string>;
 };
 
@@ -107,7 +107,7 @@ function collectPeers(news: readonly WatchdogReport[]): PeerWords {
   };
 }
 
-/** How long a node may say nothing before it is silent, in milliseconds. */
+/** Time without a report after which a node counts as silent. */
 function findPatience(node: string, wasHeard: boolean, { heard, silent, lost }: PeerWords): number {
   if (!wasHeard && !lost.has(node)) {
     return NEVER_HEARD_MS;
@@ -131,8 +131,8 @@ export function listExpected(
 }
 
 /**
- * Whether it is known by now who else is silent. Nodes tell at different moments: of a site that is lost, one is missed up to
- * {@link TELL_EVERY_MS} before the next, and must not be taken for the only one.
+ * Returns true once it is known which other nodes are silent. Nodes report at different times, so one node of a lost
+ * site is missed up to {@link TELL_EVERY_MS} before the next, and must not be mistaken for the only one.
  */
 export function isAloneSilent(node: WatchedNode, others: readonly WatchedNode[]): boolean {
   return others.every((other) => other === node || other.isSilent || other.heardAtMs >= node.heardAtMs + TELL_EVERY_MS);
