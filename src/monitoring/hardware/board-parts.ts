@@ -62,7 +62,7 @@ type Channel = {
   readonly name: string;
   readonly id: string;
   readonly label: string | undefined;
-  /** A device that is suspended is not asked. */
+  /** A suspended device is not queried. */
   readonly isAsleep: boolean;
 };
 
@@ -72,7 +72,7 @@ export async function readSensors(root: string): Readings {
     const directory = join(hwmon, entry);
     const driver = (await readSysText(directory, "name")) ?? entry;
     if (driver === "drivetemp") {
-      return []; // To ask a disk for its temperature may keep it from going to sleep.
+      return []; // Querying a disk's temperature may prevent it from spinning down.
     }
     // The number of hwmonN changes from boot to boot; the name of the device does not.
     const device = basename((await resolveSys(directory, "device")) ?? driver);
@@ -89,13 +89,13 @@ export async function readSensors(root: string): Readings {
 async function readChannel(channel: Channel): Readings {
   const { name, label = "" } = channel;
   if (name.startsWith("temp")) {
-    // The package of a processor has the temperature of its hottest core.
+    // A CPU package has the temperature of its hottest core.
     return /^Core \d+$/.test(label) ? [] : readTemperature(channel);
   }
   if (name.startsWith("fan")) {
     return readFan(channel);
   }
-  // PMBus calls the input of a power supply so.
+  // The PMBus label for the input of a power supply.
   return label === "vin" ? readSupplyInput(channel) : [];
 }
 
@@ -125,7 +125,7 @@ async function readFan(channel: Channel): Readings {
   return [{ kind: "fan", id, part: namePart("fan", id, label), rpm, hasAlarm: alarms.includes(1), isOff }];
 }
 
-/** A supply that does not answer may have been pulled, but its bus may as well be busy with the BMC. */
+/** A supply that does not respond may have been pulled, but its bus may as well be busy with the BMC. */
 async function readSupplyInput(channel: Channel): Readings {
   const { id } = channel;
   const part = namePart("power", id);

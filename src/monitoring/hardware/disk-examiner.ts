@@ -1,6 +1,6 @@
 /**
- * Asks disks for their own health with smartctl, for that takes an ioctl. One disk at a time and each once an hour: the question
- * holds up a disk's queue for a moment, and what it tells of develops over days.
+ * SMART poller. It uses smartctl, because the query needs an ioctl. It queries one disk at a time and each once an
+ * hour: a query briefly blocks the disk's queue, and the conditions that it reports develop over days.
  */
 import { type SmartHealth } from "./core/part-readings.ts";
 import { parseSmartReport } from "./core/smart-report.ts";
@@ -14,19 +14,19 @@ type Asked = { readonly atMs: number; readonly health: SmartHealth | undefined }
 export class DiskExaminer {
   readonly #run: RunSmartctl;
   #asked = new Map<string, Asked>();
-  /** Stays set while a smartctl cannot even be killed, so that no second one joins it. */
+  /** Stays set while a smartctl process is unkillable, so that no second one is started. */
   #isBusy = false;
 
   constructor(run: RunSmartctl) {
     this.#run = run;
   }
 
-  /** Undefined for a disk that has not answered the last question. */
+  /** Undefined if the disk did not respond to the last query. */
   read({ id }: LocalDisk): SmartHealth | undefined {
     return this.#asked.get(id)?.health;
   }
 
-  /** Asks the disks that are due. Nobody has to wait for it. */
+  /** Queries the disks that are due. Callers need not await it. */
   async examine(disks: readonly LocalDisk[], nowMs: number): Promise<void> {
     if (this.#isBusy) {
       return;
@@ -43,7 +43,7 @@ export class DiskExaminer {
   }
 }
 
-/** A SCSI disk has its counts of errors in the log of errors. */
+/** A SCSI disk has its error counts in the error log. */
 const listArguments = ({ name, type }: LocalDisk): readonly string[] => [
   ...["--json", "--nocheck=standby", `--device=${type}`],
   ...["--info", "--health", "--attributes"],

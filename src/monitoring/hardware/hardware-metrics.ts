@@ -1,4 +1,4 @@
-/** The hardware of a node for Prometheus. All are gauges of the last reading, so a part that is gone leaves no series. */
+/** Prometheus metrics of a node's hardware. All are gauges of the last reading, so a part that is gone leaves no series. */
 import { type HardwareFault } from "../../api/hardware-fault.ts";
 import { sumTally } from "./core/error-tally.ts";
 import { type HardwareState } from "./core/hardware-state.ts";
@@ -18,7 +18,7 @@ export function writeHardwareMetrics({ sources, faults, state, readings }: Hardw
     registry.gauge({ name, help, labelNames });
   const parts = gauge(
     "twinrun_hardware_parts",
-    "Parts that Linux shows, by whether they answer.",
+    "Parts that Linux lists, by whether they respond.",
     "source",
     "measured",
   );
@@ -26,7 +26,7 @@ export function writeHardwareMetrics({ sources, faults, state, readings }: Hardw
     parts.set(measured, { source, measured: "true" });
     parts.set(notMeasured, { source, measured: "false" });
   }
-  const faulty = gauge("twinrun_hardware_fault", "1 for each part that is not well.", "part", "code", "predicts_loss");
+  const faulty = gauge("twinrun_hardware_fault", "1 for each faulty part.", "part", "code", "predicts_loss");
   for (const { part, code, predictsLoss } of faults) {
     faulty.set(1, { part, code, predicts_loss: String(predictsLoss) });
   }
@@ -36,8 +36,12 @@ export function writeHardwareMetrics({ sources, faults, state, readings }: Hardw
       errors.set(sumTally(tally), { part, counter });
     }
   }
-  const heat = gauge("twinrun_hardware_temperature_celsius", "What a sensor with a critical limit measures.", "part");
-  const fans = gauge("twinrun_hardware_fan_rpm", "How fast a fan turns, in revolutions a minute.", "part");
+  const heat = gauge(
+    "twinrun_hardware_temperature_celsius",
+    "Temperature of each sensor that has a critical limit.",
+    "part",
+  );
+  const fans = gauge("twinrun_hardware_fan_rpm", "Fan speed in revolutions per minute.", "part");
   for (const reading of readings) {
     if (reading.kind === "temperature" && reading.celsius !== undefined) {
       heat.set(reading.celsius, { part: reading.part });

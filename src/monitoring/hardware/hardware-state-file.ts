@@ -1,4 +1,4 @@
-/** The file in which an agent leaves what it knows of the hardware to the next one. */
+/** Schema of the hardware state file, which persists across agent restarts. */
 import { z } from "zod";
 import { HARDWARE_CODES, type HardwareCode } from "../../cluster/core/faults/hardware-faults.ts";
 import { type HardwareState } from "./core/hardware-state.ts";
@@ -22,6 +22,6 @@ const knownPart = z.object({
     .optional(),
 });
 
-/** What an earlier agent has kept. A part that cannot be understood is seen for the first time again. */
+/** Parses the stored state. An invalid entry is dropped, so its part counts as new. */
 export const parseHardwareState = (kept: unknown): HardwareState =>
   Array.isArray(kept) ? kept.flatMap((each) => knownPart.safeParse(each).data ?? []) : [];

@@ -47,7 +47,7 @@ const open = (given: Partial<HardwareWatchOptions> = {}): HardwareWatch =>
     ...given,
   });
 
-/** Three readings are what a disk needs: one to ask it, and two that agree. */
+/** A disk needs three readings: one to query it, and two that agree. */
 async function look(watch: HardwareWatch, afterMs = 0, count = 3): Promise<readonly string[]> {
   nowMs += afterMs;
   for (let index = 0; index < count; index += 1) {
@@ -68,7 +68,7 @@ describe("memory", () => {
     put(dimm, { dimm_label: "DIMM B1", dimm_ce_count: 5_000, dimm_ue_count: 1 });
   });
 
-  test("old counts are nothing; new ones are told, predict a loss, and end after a day", async () => {
+  test("old counts are ignored; new ones are reported, predict a loss, and expire after a day", async () => {
     const watch = open();
     expect(await look(watch)).toEqual([]);
     put(dimm, { dimm_ce_count: 5_009 });
@@ -127,7 +127,7 @@ describe("disks", () => {
     put("block/sda/device", { vendor: "ATA     ", model: "HDD", wwid: "naa.1", "enclosure_device:Slot 04/slot": 4 });
   });
 
-  test("a disk wears, then fails; asleep it stays as it was, and another in its bay is well", async () => {
+  test("a disk wears, then fails; in standby it keeps its state, and a replacement is healthy", async () => {
     let answer = ata(true);
     const asked: string[] = [];
     const watch = open({ smartctl: async (args) => (asked.push(args.join(" ")) > 0 ? answer : "") });
@@ -146,7 +146,7 @@ describe("disks", () => {
     expect(await lookAfterCalm(watch)).toEqual([]);
   });
 
-  test("an answer without counts neither makes old errors new nor forgets new ones", async () => {
+  test("a response without counts neither makes old errors new nor forgets new ones", async () => {
     const bare = JSON.stringify({ smart_status: { passed: true } });
     let answer = bare;
     const watch = open({ smartctl: async () => answer });
@@ -214,7 +214,7 @@ describe("disks", () => {
     expect(await look(open({ smartctl }))).toEqual(expected);
   });
 
-  test("disks that are suspended, made up or far away are not asked, and no second one while one hangs", async () => {
+  test("suspended, virtual and remote disks are not queried, nor is a second disk while one hangs", async () => {
     put("block/sda/device", { "power/runtime_status": "suspended" });
     put("block/sdb/device", { vendor: "QEMU", model: "QEMU HARDDISK" });
     put("block/sdc", { size: 1 });
@@ -225,7 +225,7 @@ describe("disks", () => {
     expect(asked).toEqual(["/dev/sdd"]);
   });
 
-  test("a failing disk only needs a person while its array can do without it", async () => {
+  test("a failing disk predicts no loss while its array has redundancy", async () => {
     put("block/md0/md", { ...array, "dev-sda1/state": "in_sync", "dev-sdb1/state": "in_sync" });
     const watch = open({ smartctl: async () => ata(false) });
     expect(await look(watch)).toEqual([`${part} RaidMemberFailing`]);
@@ -254,7 +254,7 @@ describe("sensors, power and ports", () => {
     link(`${chip}/device`, "devices/platform/coretemp.0");
   };
 
-  test("a moment of heat is nothing, and heat that lasts ends only well below the limit", async () => {
+  test("a brief temperature spike is ignored, and lasting overheating clears only well below the limit", async () => {
     putCpu();
     const watch = open();
     await look(watch);
@@ -313,7 +313,7 @@ describe("sensors, power and ports", () => {
     expect(await look(watch)).toEqual(["port/eth0 PortErrors", "port/eth1 PortDown"]);
   });
 
-  test("a read that hangs holds up no other source, and is not made again", async () => {
+  test("a read that hangs blocks no other source, and is not repeated", async () => {
     const path = join(directory, "sys", chip, "name");
     mkdirSync(dirname(path), { recursive: true });
     execFileSync("mkfifo", [path]);

@@ -1,8 +1,8 @@
 /**
- * Reads the hardware of the node again and again, and keeps what follows from it (decide/hardware).
+ * Hardware monitor: polls the node's hardware and maintains its fault state (core/hardware-state.ts).
  *
- * A read of /sys may never return, and cannot be cancelled: it keeps one of the four threads that Node has for files and names. So a
- * source that hangs is not asked again until it has answered, and while two hang, nothing is asked.
+ * A read of /sys may never return and cannot be cancelled: it occupies one of Node's four threads for file I/O and DNS.
+ * So a hung source is not read again until it responds, and nothing is read while two hang.
  */
 import { mkdir } from "node:fs/promises";
 import { dirname } from "node:path";
@@ -30,15 +30,15 @@ import { readSysText } from "./sys-files.ts";
 
 export type HardwareWatchOptions = {
   readonly node: string;
-  /** Where counts and faults are kept for the next agent. */
+  /** File that persists counts and faults across agent restarts. */
   readonly statePath: string;
   readonly ignored: readonly string[];
-  /** The faults read differently. */
+  /** Called when the faults change. */
   readonly onChanged: () => void;
   readonly log: Log;
   readonly sysRoot?: string;
   readonly smartctl?: RunSmartctl;
-  /** How long a source may take to answer. */
+  /** Timeout for reading one source. */
   readonly limitMs?: number;
 };
 
@@ -54,7 +54,7 @@ export class HardwareWatch {
   #keptText: string;
   #faults: readonly HardwareFault[];
   #readings: Partial<Record<HardwareSource, readonly PartReading[]>> = {};
-  /** The arrays as they were read last: while md does not answer, a disk has not left its array. */
+  /** The last readings of the arrays, so that a disk still counts as a member while md does not respond. */
   #arrays: readonly PartReading[] = [];
   #bootId: string | undefined;
   #timer: NodeJS.Timeout | undefined;
@@ -68,7 +68,7 @@ export class HardwareWatch {
     this.#faults = listPartFaults(this.#state, options.node, options.ignored);
   }
 
-  /** The gravest first. */
+  /** The most severe first. */
   get faults(): readonly HardwareFault[] {
     return this.#faults;
   }
@@ -76,7 +76,7 @@ export class HardwareWatch {
   start(): void {
     void this.look(Date.now())
       .catch((error: unknown) => {
-        this.#options.log.error({ error }, "cannot judge the hardware");
+        this.#options.log.error({ error }, "cannot evaluate the hardware");
       })
       .then(() => {
         if (!this.#isClosed) {
@@ -90,7 +90,7 @@ export class HardwareWatch {
     clearTimeout(this.#timer);
   }
 
-  /** Reads every source once. `nowMs` is the time of day, because what is counted outlives the boot. */
+  /** Reads every source once. `nowMs` is wall clock time, because the counts persist across reboots. */
   async look(nowMs: number): Promise<void> {
     const bootId = (this.#bootId ??= (await readSysText("/proc/sys/kernel/random/boot_id")) ?? "");
     const readings: Partial<Record<HardwareSource, readonly PartReading[]>> = {};
@@ -129,7 +129,7 @@ export class HardwareWatch {
     this.#underWay.add(name);
     const result = await firstWithin(limitMs, [work().finally(() => this.#underWay.delete(name))]);
     if (this.#underWay.has(name)) {
-      log.warn({ source: name }, "a driver does not answer; its hardware is not measured until it does");
+      log.warn({ source: name }, "a driver does not respond; its hardware is not measured until it does");
     }
     return result;
   }
@@ -160,7 +160,7 @@ export class HardwareWatch {
     return read;
   }
 
-  /** What the disks answer now is judged with the next reading. */
+  /** The results of this SMART poll are evaluated with the next reading. */
   async #readDisks(sysRoot: string, nowMs: number): Promise<readonly PartReading[]> {
     const disks = await listLocalDisks(sysRoot);
     void this.#examiner.examine(disks, nowMs);
@@ -186,14 +186,14 @@ export class HardwareWatch {
       log.warn({ part: fault.part, code: fault.code }, sayHardwareFault(fault));
     }
     for (const { part } of ended) {
-      log.info({ part }, "the part is well again, or gone");
+      log.info({ part }, "the part is healthy again, or was removed");
     }
     if (begun.length + ended.length > 0) {
       onChanged();
     }
   }
 
-  /** Not in the event loop, unlike other state: this file changes just when the disk below it may be failing. */
+  /** Written asynchronously, unlike other state: this file changes just when the disk below it may be failing. */
   async #keep(): Promise<void> {
     const { statePath, log } = this.#options;
     const text = JSON.stringify(this.#state);
@@ -205,7 +205,7 @@ export class HardwareWatch {
       await mkdir(dirname(statePath), { recursive: true, mode: 0o700 });
       await replaceFile(statePath, text);
     } catch (error) {
-      log.warn({ error, path: statePath }, "what is known of the hardware cannot be kept for the next agent");
+      log.warn({ error, path: statePath }, "cannot save the hardware state");
     }
   }
 }

@@ -1,10 +1,10 @@
-/** Starts smartctl, also in a container and on a root disk that stalls. */
+/** Runs smartctl, even in a container or with a stalled root disk. */
 import { execFile } from "node:child_process";
 import { access } from "node:fs/promises";
 import { join } from "node:path";
 import { loadProgram } from "../../platform/linux/load-program.ts";
 
-/** Resolves with what smartctl has printed; with nothing if it is not installed, or was ended for taking too long. */
+/** Resolves with the output of smartctl; empty if it is not installed or timed out. */
 export type RunSmartctl = (args: readonly string[]) => Promise<string>;
 
 const LIMIT_MS = 20_000;

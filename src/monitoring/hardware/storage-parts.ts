@@ -1,4 +1,4 @@
-/** The disks of a server and its arrays of md, as /sys shows them (the kernel's Documentation/admin-guide/md.rst). */
+/** The disks of a server and its md arrays, as /sys shows them (the kernel's Documentation/admin-guide/md.rst). */
 import { join } from "node:path";
 import { countSpareMembers, namePart, type PartReading } from "./core/part-readings.ts";
 import { findSlot, isSuspended, listSys, readEach, readSysNumber, readSysText, resolveSys } from "./sys-files.ts";
@@ -8,14 +8,14 @@ export type LocalDisk = {
   readonly name: string;
   readonly id: string;
   readonly part: string;
-  /** For smartctl, whose own search for the type may wake the disk. */
+  /** For smartctl, whose own type detection may wake the disk. */
   readonly type: "sat" | "scsi" | "nvme";
   readonly isAsleep: boolean;
 };
 
-/** Disks that a hypervisor or a cloud makes up have no health of their own. */
+/** Virtual disks of a hypervisor or cloud have no health data. */
 const MADE_UP = /QEMU|VMware|VBOX|Msft|Virtual|Google|nvme_card|Amazon Elastic/i;
-/** Nor is it for this node to ask those behind iSCSI, Fibre Channel, USB or virtio. */
+/** Disks behind iSCSI, Fibre Channel, USB or virtio are not queried either. */
 const ELSEWHERE = /\/(session\d+|rport-[^/]+|usb\d+|virtio\d+)\//;
 
 export async function listLocalDisks(root: string): Promise<readonly LocalDisk[]> {
@@ -84,7 +84,9 @@ export async function readArrays(root: string): Promise<readonly PartReading[]> 
   });
 }
 
-/** Whether every array that has the disk can do without it and without the other `failing` disks, or does without it already. */
+/**
+ * Returns true if every array with this disk tolerates losing it and the other `failing` disks, or has already dropped it.
+ */
 export function isCoveredByRaid(disk: string, readings: readonly PartReading[], failing: readonly string[]): boolean {
   const others = failing.filter((name) => name !== disk);
   const verdicts = readings.flatMap((array) => {

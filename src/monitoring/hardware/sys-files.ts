@@ -1,6 +1,6 @@
 /**
- * Files of /sys, read outside the event loop: a driver may take seconds to answer. Which files there are depends on driver and
- * kernel, and many refuse to be read in some states, so whatever cannot be read is undefined or empty.
+ * Asynchronous sysfs reads, because a driver may take seconds to respond. The available files depend on driver and
+ * kernel, and many are unreadable in some states, so whatever cannot be read is undefined or empty.
  */
 import { readdir, readFile, realpath } from "node:fs/promises";
 import { join } from "node:path";
@@ -25,7 +25,7 @@ export const listSys = (directory: string, pattern = /./): Promise<readonly stri
 export const resolveSys = (...path: readonly string[]): Promise<string | undefined> =>
   realpath(join(...path)).catch(() => undefined);
 
-/** One after the other, so that a driver that hangs takes one thread of Node's few and not all. */
+/** Reads sequentially, so that a hung driver occupies only one thread of Node's pool. */
 export async function readEach<Item, Read>(
   items: readonly Item[],
   read: (item: Item) => Promise<readonly Read[]>,
@@ -37,7 +37,7 @@ export async function readEach<Item, Read>(
   return all;
 }
 
-/** To ask a device that is suspended would wake it. */
+/** Querying a suspended device would wake it. */
 export const isSuspended = async (device: string): Promise<boolean> =>
   (await readSysText(device, "power/runtime_status")) === "suspended";
 
@@ -45,7 +45,7 @@ export const isSuspended = async (device: string): Promise<boolean> =>
 export async function findSlot(root: string, device: string, withPci: boolean): Promise<string | undefined> {
   const [bay] = await listSys(device, /^enclosure_device:/);
   if (bay !== undefined || !withPci) {
-    // Some enclosures put the serial number of the disk behind a comma, and that must not leave in a notice.
+    // Some enclosures put the serial number of the disk after a comma, which must not appear in a notification.
     return bay?.slice("enclosure_device:".length).split(",")[0];
   }
   const address = (await resolveSys(device))?.match(/[\da-f]{4,}:[\da-f]{2}:[\da-f]{2}[.]\d/g)?.at(-1);

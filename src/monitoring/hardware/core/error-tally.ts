@@ -1,16 +1,16 @@
-/** How often something happened lately, from a counter that only says how often it ever did. */
+/** Sliding window count, derived from a cumulative counter. */
 
 export type Tally = {
   /** The counter when it was read last. */
   readonly last: number;
-  /** What was added, in up to {@link BUCKETS_COUNT} spans of the window; the oldest first. */
+  /** The increments, in up to {@link BUCKETS_COUNT} spans of the window; the oldest first. */
   readonly recent: readonly { readonly atMs: number; readonly count: number }[];
 };
 
 export type TallyInput = {
   readonly value: number;
   readonly windowMs: number;
-  /** A counter of the kernel starts at 0 with its driver. A disk's never does, but falls when a doubtful sector proves good. */
+  /** A counter of the kernel starts at 0 with its driver. A disk's never does, but falls when a pending sector proves good. */
   readonly isVolatile: boolean;
   readonly hasBooted: boolean;
   readonly nowMs: number;
@@ -18,7 +18,7 @@ export type TallyInput = {
 
 const BUCKETS_COUNT = 24;
 
-/** What the counter has when it is first seen happened nobody knows when, and does not count. */
+/** The first value of a counter does not count, because the age of those events is unknown. */
 export function stepTally(tally: Tally | undefined, input: TallyInput): Tally {
   const { value, windowMs, isVolatile, hasBooted, nowMs } = input;
   if (tally === undefined) {

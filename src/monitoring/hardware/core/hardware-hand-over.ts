@@ -1,13 +1,14 @@
 /**
- * Which guests an agent hands over by itself because its hardware predicts a failure: on plain hosts, where no operator does. A
- * guest goes only to a peer that says that it predicts none, and from which no guest has fled lately.
+ * Selection of the guest that an agent hands over when its hardware predicts a failure, on plain hosts without an
+ * operator. A guest moves only to a peer that reports no predicted failure, and from which no guest was recently
+ * evacuated.
  */
 export type GuestOnHardware = {
   readonly guest: string;
   readonly isProtectedPrimary: boolean;
-  /** The peer's agent is heard, its uplinks work, and its hardware predicts no failure. */
+  /** The peer's agent is reachable, its uplinks work, and its hardware predicts no failure. */
   readonly isPeerSound: boolean;
-  /** How long ago a hand-over was last asked for, in milliseconds. */
+  /** Time since the last hand-over request, in milliseconds. */
   readonly askedBeforeMs: number;
 };
 

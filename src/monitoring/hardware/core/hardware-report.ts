@@ -1,4 +1,4 @@
-/** What people are told about the hardware of a guest's nodes: a condition and events. */
+/** Condition and events for the hardware of a guest's nodes. */
 import { type ComponentsReason } from "../../../api/conditions.ts";
 import { type HardwareFault } from "../../../api/hardware-fault.ts";
 import { sayHardwareFault, sayPart } from "../../../cluster/core/faults/hardware-faults.ts";
@@ -7,7 +7,7 @@ import { type Verdict } from "../../../cluster/core/guest/verdicts.ts";
 
 const SAID_MAX = 3;
 
-/** What has failed counts more than what may. */
+/** An actual component failure takes precedence over a predicted one. */
 export function addHardwareVerdict(
   components: Verdict<ComponentsReason>,
   faults: readonly HardwareFault[],
@@ -37,7 +37,7 @@ export function listHardwareEvents(
       message: sayHardwareFault(fault),
     })),
     ...ended.map(({ part, node }): PlannedEvent => {
-      const message = `${sayPart(part)} of ${node} is no concern of the guest any more`;
+      const message = `${sayPart(part)} of ${node} no longer affects the VM`;
       return { type: "Normal", reason: "FaultRepaired", message };
     }),
   ];

@@ -1,9 +1,9 @@
 /**
- * What is known of the parts of a server, from one reading to the next.
+ * State machine for the parts of a server, from one reading to the next.
  *
- *   sound --a sign--> suspected --the same sign in the next reading--> faulty --five minutes without it--> sound
+ *   healthy --a symptom--> suspected --the same symptom in the next reading--> faulty --five minutes without it--> healthy
  *
- * A part that could not be read stays as it was: no news is not good news. A part that is gone was taken out, and its fault ends;
+ * A part that could not be read keeps its state. A part that is no longer listed was removed, and its fault ends;
  * but a failing disk may have dropped off the bus, so its fault stays until another disk has its name or slot.
  */
 import { type HardwareFault } from "../../../api/hardware-fault.ts";
@@ -24,7 +24,7 @@ type KnownPart = {
   readonly source: HardwareSource;
   readonly bootId: string;
   readonly tallies: Readonly<Record<string, Tally>>;
-  readonly wasSound: boolean;
+  readonly wasSound: boolean; // The part has been seen healthy.
   readonly suspected?: HardwareCode | undefined;
   readonly fault?: (PartSign & { readonly since: string; readonly calmSinceMs?: number | undefined }) | undefined;
 };
@@ -66,7 +66,7 @@ function hasDroppedOff({ part, fault }: KnownPart, read: readonly PartReading[])
   return fault?.code === "DiskFailing" && !read.some(isInItsPlace);
 }
 
-/** Whether the disk fails, whatever its arrays make of that. */
+/** Returns true if the disk is failing, regardless of RAID redundancy. */
 export const isFailingDisk = (state: HardwareState, id: string): boolean =>
   state.some((known) => known.id === id && ["DiskFailing", "RaidMemberFailing"].includes(known.suspected ?? ""));
 
@@ -123,7 +123,7 @@ function settlePart(known: KnownPart, sign: PartSign | undefined, nowMs: number)
 
 type PartFault = KnownPart["fault"];
 
-/** A fault whose sign is gone gives way at once to a prediction, and otherwise after a calm. */
+/** A fault without its symptom is replaced at once by a predicted failure, and otherwise `CALM_MS` after `calmSinceMs`. */
 function replaceFault(fault: PartFault, confirmed: PartFault, nowMs: number): PartFault {
   if (fault === undefined || (confirmed !== undefined && HARDWARE_CODES[confirmed.code].predictsLoss)) {
     return confirmed;

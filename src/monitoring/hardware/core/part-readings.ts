@@ -1,4 +1,4 @@
-/** What the agent has read of the parts of its server, before anything is judged. A value that could not be read is undefined. */
+/** Raw readings of a server's parts, before evaluation. A value that could not be read is undefined. */
 
 export const HARDWARE_SOURCES = ["memory", "raid", "disks", "ports", "sensors", "power"] as const;
 export type HardwareSource = (typeof HARDWARE_SOURCES)[number];
@@ -6,17 +6,19 @@ export type HardwareSource = (typeof HARDWARE_SOURCES)[number];
 type Named = {
   /** KIND/NAME, with @SLOT where that is known. */
   readonly part: string;
-  /** What stays the same for this piece over restarts of the node. A disk has its serial number: another one has another past. */
+  /**
+   * Identifier that is stable across reboots. A disk uses its serial number, so that a replacement starts with no history.
+   */
   readonly id: string;
 };
 
 export type SmartHealth = {
   /** Model and serial number, for the person who pulls the disk. */
   readonly label: string;
-  /** Why the disk itself says that it fails. */
+  /** The reason that the disk reports itself as failing. */
   readonly verdict: string | undefined;
   readonly usedPercent: number | undefined;
-  /** Over the life of the disk. */
+  /** Lifetime totals. */
   readonly counts: { readonly uncorrected: number | undefined; readonly remapped: number | undefined };
 };
 
@@ -32,7 +34,7 @@ export type RaidReading = {
 export type MeasuredPart = Named &
   (
     | { readonly kind: "memory"; readonly counts: { readonly corrected: number; readonly uncorrected: number } }
-    /** `isCovered`: the disk is a member of arrays that can all do without it. */
+    /** `isCovered`: the disk is a member of arrays that all tolerate its loss. */
     | { readonly kind: "disk"; readonly health: SmartHealth | undefined; readonly isCovered: boolean }
     | ({ readonly kind: "raid" } & RaidReading)
     | {
@@ -48,21 +50,21 @@ export type MeasuredPart = Named &
     | { readonly kind: "ups"; readonly isDischarging: boolean }
   );
 
-/** `unread`: the part is there, but does not answer. */
+/** `unread`: the part is present, but does not respond. */
 export type PartReading = MeasuredPart | (Named & { readonly kind: "unread" });
 
-/** A source that did not answer is left out. */
+/** A source that did not respond is omitted. */
 export type HardwareReadings = Readonly<Partial<Record<HardwareSource, readonly PartReading[]>>>;
 
 const clean = (text: string): string => text.replaceAll(/[^\w.:#/-]+/g, "_").slice(0, 100);
 
-/** The slot is in the name, because names are all that a notice may carry out of the cluster. */
+/** The slot is in the name, because names are all that a notification may carry out of the cluster. */
 export const namePart = (kind: string, name: string, slot?: string): string =>
   `${kind}/${clean(name)}${slot === undefined || slot === "" ? "" : `@${clean(slot)}`}`;
 
-/** How many more members an array of md survives losing, whichever they are. Below 0 it has lost data, or may have. */
+/** Counts how many more members an md array can lose in the worst case. Below 0 it has lost data, or may have. */
 export function countSpareMembers({ level, disksCount, missingCount }: RaidReading): number {
-  // Linux does not say which members of a RAID 10 are each other's copy, so the worst case counts.
+  // Linux does not report which members of a RAID 10 are each other's copy, so the worst case counts.
   const tolerated: Readonly<Record<string, number>> = {
     raid1: disksCount - 1,
     raid4: 1,

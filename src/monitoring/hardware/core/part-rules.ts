@@ -5,11 +5,14 @@ import { countSpareMembers, type MeasuredPart } from "./part-readings.ts";
 export type PartSign = { readonly code: HardwareCode; readonly message: string };
 
 export type PartPast = {
-  /** By how much a counter of the part has grown within its window. */
+  /** Increase of one of the part's counters within its window. */
   readonly recent: (counter: string) => number;
   /** The part was seen working. One that never was is an empty header, an open input or a port without a cable. */
   readonly wasSound: boolean;
-  /** The fault that the part has now. It ends at a lower value than it began, so that a value on the threshold does not flap. */
+  /**
+   * The part's current fault. It clears at a lower value than it was raised at, so that a value on the threshold does
+   * not flap.
+   */
   readonly code: string | undefined;
 };
 
@@ -21,13 +24,13 @@ export const TALLY_WINDOWS_MS = { memory: 24 * HOUR_MS, disk: 60 * 24 * HOUR_MS,
 
 /** Radiation flips a bit of a module far less than once a day, so ten are a weak cell. It is mcelog's threshold for a module. */
 const CORRECTED_TO_TELL = 10;
-/** A row or a chip is going, and one more wrong bit in the same word cannot be corrected. mcelog allows a whole socket as many. */
+/** A row or a chip is failing, and one more wrong bit in the same word cannot be corrected. It is mcelog's limit per socket. */
 const CORRECTED_TO_PREDICT = 100;
-/** Ethernet is made for one wrong bit in 10^12, which at 100 Gbit/s without a pause damages 360 frames an hour. */
+/** Ethernet is specified for one wrong bit in 10^12, which at 100 Gbit/s without a pause damages 360 frames an hour. */
 const DAMAGED_FRAMES = 1_000;
 /** Ten losses. A peer that boots at the other end of a direct cable takes the carrier away a few times. */
 const CARRIER_CHANGES = 20;
-/** Sensors of chips are exact to a few degrees, and a change of load moves them by as much. */
+/** Chip sensors are accurate to a few degrees, and a change of load moves them by as much. */
 const MARGIN_CELSIUS = 5;
 
 export function judgePart(reading: MeasuredPart, past: PartPast): PartSign | undefined {
@@ -51,7 +54,7 @@ export function judgePart(reading: MeasuredPart, past: PartPast): PartSign | und
   }
 }
 
-/** Whether this reading proves that the part is there and works. */
+/** Returns true if this reading proves that the part is present and works. */
 export function isSoundPart(reading: MeasuredPart): boolean {
   switch (reading.kind) {
     case "raid":
@@ -87,7 +90,7 @@ function judgeMemory({ recent, code }: PartPast): PartSign | undefined {
   return isMany ? { code: "MemoryErrorsCorrected", message } : undefined;
 }
 
-/** A sector that was remapped cost no data, and many disks live on for years with some. One that could not be read did. */
+/** A remapped sector loses no data, and many disks run for years with some. An unreadable sector does lose data. */
 function judgeDisk({ health, isCovered }: Of<"disk">, { recent }: PartPast): PartSign | undefined {
   if (health === undefined) {
     return undefined;
@@ -99,13 +102,15 @@ function judgeDisk({ health, isCovered }: Of<"disk">, { recent }: PartPast): Par
     return { code: isCovered ? "RaidMemberFailing" : "DiskFailing", message: `${failing} (${label})` };
   }
   if (remapped > 0) {
-    return { code: "DiskWearing", message: `new sectors that are remapped or doubtful: ${remapped} (${label})` };
+    return { code: "DiskWearing", message: `new sectors that are remapped or pending: ${remapped} (${label})` };
   }
-  const message = `it has had ${usedPercent} % of the writes that it is made for (${label})`;
+  const message = `it has used ${usedPercent} % of its rated write endurance (${label})`;
   return usedPercent >= 100 ? { code: "DiskWearing", message } : undefined;
 }
 
-/** An array that was never seen whole, and has no faulty member, may have been made so. Nobody is moved for it. */
+/**
+ * An array that was never seen complete, and has no faulty member, may have been created that way. No guest is moved for it.
+ */
 function judgeRaid(reading: Of<"raid">, { wasSound }: PartPast): PartSign | undefined {
   const { level, state, disksCount, missingCount, isRebuilding, members } = reading;
   if (state === "broken") {
@@ -115,7 +120,7 @@ function judgeRaid(reading: Of<"raid">, { wasSound }: PartPast): PartSign | unde
     return undefined;
   }
   const faulty = members.filter(({ isFaulty }) => isFaulty).map(({ name, disk }) => `${name} on ${disk}`);
-  const lacks = `the ${level} lacks ${missingCount} of ${disksCount} members`;
+  const lacks = `the ${level} is missing ${missingCount} of ${disksCount} members`;
   const message = faulty.length === 0 ? lacks : `${lacks} (faulty: ${faulty.join(", ")})`;
   if (isRebuilding) {
     return { code: "RaidDegraded", message: `${message}, and is being rebuilt` };
@@ -125,7 +130,7 @@ function judgeRaid(reading: Of<"raid">, { wasSound }: PartPast): PartSign | unde
     : { code: "RaidDegraded", message };
 }
 
-/** A link or an uplink that is down is a fault of its own. Only a bond hides the loss of a port from those who watch them. */
+/** A link or an uplink that is down is a fault of its own. Only a bond hides the loss of a port from their monitors. */
 function judgePort({ hasCarrier, isInWorkingBond }: Of<"port">, past: PartPast): PartSign | undefined {
   const [damaged, changes] = [past.recent("damaged"), past.recent("carrierChanges")];
   const isRaised = past.code === "PortErrors";
@@ -133,19 +138,21 @@ function judgePort({ hasCarrier, isInWorkingBond }: Of<"port">, past: PartPast):
     return { code: "PortErrors", message: `${damaged} damaged frames arrived within an hour` };
   }
   if (reaches(changes, CARRIER_CHANGES, isRaised)) {
-    return { code: "PortErrors", message: `its carrier came or went ${changes} times within an hour` };
+    return { code: "PortErrors", message: `its carrier changed ${changes} times within an hour` };
   }
   const isLost = past.wasSound && hasCarrier === false && isInWorkingBond;
-  return isLost ? { code: "PortDown", message: "it has no carrier; its bond goes on without it" } : undefined;
+  return isLost ? { code: "PortDown", message: "it has no carrier; its bond continues without it" } : undefined;
 }
 
-/** The limit is the chip's own: there it throttles or switches off. Its alarm is not used, for some chips never take it back. */
+/**
+ * Uses the chip's own limit, at which it throttles or shuts down. Its alarm is ignored, because some chips never clear it.
+ */
 function judgeTemperature(reading: Of<"temperature">, { wasSound, code }: PartPast): PartSign | undefined {
   const { celsius, criticalCelsius } = reading;
   if (celsius === undefined || !wasSound) {
     return undefined;
   }
-  const message = `it has ${Math.round(celsius)} °C, and its limit is ${Math.round(criticalCelsius)} °C`;
+  const message = `it is at ${Math.round(celsius)} °C, and its limit is ${Math.round(criticalCelsius)} °C`;
   if (celsius >= criticalCelsius - (code === "Overheating" ? MARGIN_CELSIUS : 0)) {
     return { code: "Overheating", message };
   }
@@ -153,7 +160,7 @@ function judgeTemperature(reading: Of<"temperature">, { wasSound, code }: PartPa
   return isHigh ? { code: "TemperatureHigh", message } : undefined;
 }
 
-/** Servers have more fans than they need. Whether the rest is enough, the temperatures say. */
+/** Server fans are redundant. The temperatures show whether the remaining ones are enough. */
 function judgeFan({ rpm, hasAlarm, isOff }: Of<"fan">, { wasSound }: PartPast): PartSign | undefined {
   if (!wasSound || isOff) {
     return undefined;

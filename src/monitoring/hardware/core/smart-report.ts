@@ -1,8 +1,8 @@
-/** What `smartctl --json --info --health --attributes` says of an ATA, SCSI or NVMe disk. */
+/** Parser for the output of `smartctl --json --info --health --attributes` for an ATA, SCSI or NVMe disk. */
 import { readObjects, readPath, readText } from "../../../lib/json-merge.ts";
 import { type SmartHealth } from "./part-readings.ts";
 
-/** The bits of the Critical Warning of NVMe. Bit 1 is temperature, which passes, and is judged by the disk's sensor. */
+/** The bits of the Critical Warning of NVMe. Bit 1 is temperature, which is transient and is evaluated from the disk's sensor. */
 const NVME_WARNINGS = [
   [0x01, "its spare blocks are nearly used up"],
   [0x04, "its reliability is degraded"],
@@ -10,12 +10,12 @@ const NVME_WARNINGS = [
   [0x10, "the backup of its volatile memory has failed"],
 ] as const;
 const NVME_LOG = "nvme_smart_health_information_log";
-/** The sense code of warnings, as of temperature. smartctl calls the check failed for them too. */
+/** The sense code for warnings, such as temperature. smartctl reports a failed check for these too. */
 const SCSI_WARNING = 0x0b;
 
 /**
- * Undefined if the disk said nothing of its health: it sleeps, has no SMART, or could not be opened. The exit status of smartctl is
- * not needed for that, and is not 0 just when there is something to tell.
+ * Undefined if the disk reported no health: it is in standby, has no SMART, or could not be opened. The exit status of
+ * smartctl is ignored, because it is nonzero precisely when there is something to report.
  */
 export function parseSmartReport(text: string): SmartHealth | undefined {
   const report = parseReport(text);
@@ -51,7 +51,7 @@ function readCount(value: unknown, ...path: readonly string[]): number | undefin
   return typeof found === "number" ? found : undefined;
 }
 
-/** A count that the answer lacks is not 0: with the next whole answer, all errors of the disk's life would look new. */
+/** A missing count is not 0, or the next complete response would make all lifetime errors look new. */
 const sum = (counts: readonly (number | undefined)[]): number | undefined =>
   counts.reduce((total, count) => (count === undefined ? total : (total ?? 0) + count), undefined);
 
@@ -74,5 +74,5 @@ function findVerdict(report: unknown, isPassed: boolean): string | undefined {
     return NVME_WARNINGS.find(([bit]) => (warning & bit) !== 0)?.[1];
   }
   const isOnlyWarned = readCount(report, "smart_status", "scsi", "asc") === SCSI_WARNING;
-  return isPassed || isOnlyWarned ? undefined : "it fails its own check of health";
+  return isPassed || isOnlyWarned ? undefined : "it fails its SMART health check";
 }
