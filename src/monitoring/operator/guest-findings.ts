@@ -1,4 +1,4 @@
-/** What the leader has found out about each guest with probes, and what of it the status is to say. */
+/** The leader's findings for each guest with probes, and the part of them that is published in the status. */
 import { parseInput } from "../../api/checked-input.ts";
 import { monitoringStatus, type MonitoringStatus } from "../../api/monitoring-status.ts";
 import { type PlannedEvent } from "../../cluster/core/guest/plan-types.ts";
@@ -35,7 +35,7 @@ export class GuestFindings {
     this.#metrics = metrics;
   }
 
-  /** What the status is to say; undefined for a guest that this leader has not seen with probes. */
+  /** The findings for the status; undefined for a guest that this leader has not seen with probes. */
   readTold({ metadata }: Pick<ProbedVm, "metadata">): MonitoringStatus | undefined {
     const finding = this.#findings.get(keyOf(metadata));
     return finding?.metadata.uid === metadata.uid ? finding?.told : undefined;
@@ -45,7 +45,7 @@ export class GuestFindings {
     return this.#findings.get(keyOf({ namespace, name }))?.newest;
   }
 
-  /** Forgets all guests but these. One that is new goes on from its status, which an earlier leader may have written. */
+  /** Tracks exactly these guests. A new one resumes from its status, which an earlier leader may have written. */
   follow(protectedVms: readonly ProbedVm[]): void {
     const uids = new Set(protectedVms.map(({ metadata }) => metadata.uid));
     for (const [key, { metadata }] of this.#findings) {
@@ -61,7 +61,7 @@ export class GuestFindings {
     }
   }
 
-  /** Judges the round of a guest that is followed. `spec` is the whole spec of its ProtectedVM. */
+  /** Evaluates the round of a tracked guest. `spec` is the full spec of its ProtectedVM. */
   step(answers: Omit<GuestAnswers, "changes">, spec: unknown): RoundOutcome {
     const { guest, vantage } = answers;
     const before = this.#findings.get(keyOf(guest));

@@ -1,4 +1,4 @@
-/** The leader's rounds with played probers and agents; prober-controller.test.ts has their pods. */
+/** The leader's rounds with fake probers and agents; prober-controller.test.ts has their pods. */
 import { afterEach, expect, test } from "@jest/globals";
 import { setImmediate as settle } from "node:timers/promises";
 import { textWith } from "../../../test/fixtures/messages.ts";
@@ -22,12 +22,12 @@ const listAddresses = (place: string): unknown => {
 const listReasons = (): string[] => world.events.map(({ type, reason }) => `${type} ${reason}`);
 const idle = { targets: [], paths: [] };
 
-test("nobody is asked anything while no guest has probes", async () => {
+test("no requests are sent while no guest has probes", async () => {
   await begin({ spec: { monitoring: undefined } }, { name: "mail", monitoring: { probes: [] } });
   expect(world.calls).toEqual([]);
 });
 
-test("a guest is probed from its standby's node, with one question a round for each prober and each node", async () => {
+test("a guest is probed from its standby's node, with one request per round for each prober and each node", async () => {
   await begin({}, { name: "mail" });
   world.calls.length = 0;
   await world.pass(5);
@@ -62,7 +62,7 @@ test("the address outlasts a takeover together with a change of leader", async (
   expect(listAddresses("shop/node-a")).toEqual({ targets: ["192.0.2.10:80"], paths: ["192.0.2.202"] });
 });
 
-test("the prober on the guest's own node stands in, without a path, until the other one answers again", async () => {
+test("the prober on the guest's own node takes over, without a path, until the other one responds again", async () => {
   await begin({});
   const { meddle } = world;
   world.meddle = (prober, answer) =>
@@ -75,7 +75,7 @@ test("the prober on the guest's own node stands in, without a path, until the ot
   expect([listAddresses("shop/node-a"), world.events]).toEqual([idle, []]);
 });
 
-test("a prober that hangs or talks nonsense holds up no guest of another namespace", async () => {
+test("a prober that hangs or sends garbage delays no guest of another namespace", async () => {
   await begin({}, { namespace: "bank" });
   const late = Promise.withResolvers<unknown>();
   world.meddle = ({ namespace }, answer) => (namespace === "shop" ? late.promise : Promise.resolve(answer));

@@ -1,8 +1,8 @@
 /**
- * The leader's rounds of monitoring: it asks probers and agents, has each guest judged, and says when a status is to be written.
+ * The leader's monitoring loop: it queries probers and agents, evaluates each guest, and triggers status writes.
  *
- * A guest waits only for its own prober, its own nodes and what it depends on. Pods, certificates and Services are looked after
- * beside the rounds, so a slow API server delays no round. Nobody is asked anything while no guest has probes.
+ * A guest waits only for its own prober, its own nodes and its dependencies. Pods, certificates and Services are
+ * reconciled in a separate loop, so a slow API server delays no round. No requests are sent while no guest has probes.
  */
 import { type MonitoringStatus } from "../../api/monitoring-status.ts";
 import { type NodeStats } from "../api/node-stats.ts";
@@ -37,7 +37,7 @@ export type MonitoringOptions = Omit<ProberControllerOptions, "findNode"> &
     readonly peers: MonitoringPeers;
     readonly metrics: Pick<ProbeMetrics, "note" | "forget">;
     readonly record: (protectedVm: StoredVm, event: PlannedEvent) => void;
-    /** The status of this ProtectedVM, by its key, is to be written. */
+    /** Called with the key of a ProtectedVM whose status should be written. */
     readonly onNews: (key: string) => void;
   };
 
@@ -45,7 +45,7 @@ type Asked = {
   readonly vantage: Vantage;
   readonly answer: Promise<ProberAnswer> | undefined;
   readonly figures: ReadonlyMap<string, Promise<NodeStats | undefined>>;
-  /** The judging of the guests that it depends on. */
+  /** The evaluations of its dependencies. */
   readonly after: readonly Promise<void>[];
 };
 
@@ -68,7 +68,7 @@ export class MonitoringLoop {
     this.#questions = new RoundCollector({ ...options, findNode });
   }
 
-  /** What status.monitoring is to say; undefined while this leader knows nothing of the guest. */
+  /** The value for status.monitoring; undefined while this leader has no findings for the guest. */
   readStatus(protectedVm: Pick<ProbedVm, "metadata">): MonitoringStatus | undefined {
     return this.#findings.readTold(protectedVm);
   }
@@ -79,20 +79,20 @@ export class MonitoringLoop {
     await this.stop();
   }
 
-  /** Ends the watch of pods and the connections, and takes the guests out of the metrics. */
+  /** Stops the pod watch, closes the connections, and removes the guests' metrics. */
   async stop(): Promise<void> {
     this.#findings.follow([]);
     this.#options.peers.close();
     await this.#probers.stop();
   }
 
-  /** Looks after pods, certificates and Services once. */
+  /** Reconciles pods, certificates and Services once. */
   async keep(signal: AbortSignal): Promise<void> {
     const guests = this.#viewGuests();
     await Promise.all([this.#probers.keep(guests), this.#services.keep([...guests.values()].flat(), signal)]);
   }
 
-  /** One round. A new leader begins when it knows the pods, or it would report them all as missing. */
+  /** Runs one round. A new leader waits for its pod cache to sync, or it would report all pods as missing. */
   async collect(): Promise<void> {
     const { caches } = this.#options;
     this.#findings.follow(caches.protectedVms.listBy("probed", ""));
@@ -109,7 +109,7 @@ export class MonitoringLoop {
     while (!signal.aborted) {
       const beganAtMs = monotonicMs();
       await work().catch((error: unknown) => {
-        this.#options.log.error({ error }, "a round of monitoring has failed");
+        this.#options.log.error({ error }, "a monitoring round failed");
       });
       // Even if rounds take too long, the protection of guests gets its share of the operator.
       await sleep(Math.max(ROUND_MS / 5, beganAtMs + ROUND_MS - monotonicMs()), signal);
@@ -127,7 +127,7 @@ export class MonitoringLoop {
         known: (this.#findings.readNewest(metadata.namespace ?? "", metadata.name) ?? status?.monitoring)?.target,
       });
     });
-    // The order of a cache changes with every write, and with it would the prober of a guest that has to go to another one.
+    // Cache order changes with every write, which would keep reassigning the guests that overflow to another prober.
     guests.sort((one, other) => (one.name < other.name ? -1 : 1));
     return Map.groupBy(guests, (guest) => guest.namespace);
   }
@@ -148,7 +148,7 @@ export class MonitoringLoop {
       const answer = "prober" in vantage ? answers.get(vantage.prober) : undefined;
       const after = listDependencies(guest).flatMap((name) => judged.get(name) ?? []);
       const judging = this.#judge(guest, { vantage, answer, figures, after }).catch((error: unknown) => {
-        log.error({ protectedVm: keyOf(guest), error }, "the round of a guest cannot be judged");
+        log.error({ protectedVm: keyOf(guest), error }, "cannot evaluate the monitoring round of a VM");
       });
       judged.set(guest.name, judging);
     }
@@ -158,7 +158,7 @@ export class MonitoringLoop {
   async #judge(guest: ProbedGuest, { vantage, figures, after, ...asked }: Asked): Promise<void> {
     const { caches, nowMs, record, onNews } = this.#options;
     const { namespace } = guest;
-    const answer = (await asked.answer) ?? { atMs: nowMs(), error: "it was not asked" };
+    const answer = (await asked.answer) ?? { atMs: nowMs(), error: "it was not queried" };
     const primary = await figures.get(guest.primary?.node ?? "");
     const standby = await figures.get(guest.standby?.node ?? "");
     await Promise.all(after);

@@ -100,7 +100,7 @@ afterEach(() => {
 
 type Received = { readonly request: IncomingMessage; readonly response: ServerResponse; readonly body: unknown };
 
-/** Exports a round to the server. The test answers each request itself. */
+/** Exports a round to the server. The test responds to each request itself. */
 async function exportTo(server: Server, flagsOf: (port: number) => Parameters<typeof parseOtlpFlags>[0]) {
   const received: Received[] = [];
   server.on(

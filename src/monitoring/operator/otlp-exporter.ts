@@ -24,7 +24,7 @@ export class OtlpExporter {
   readonly #registry = new MetricsRegistry();
   readonly #exports = this.#registry.counter({
     name: "twinrun_otlp_exports_total",
-    help: "Exports to the receiver of OTLP, by whether it took them whole.",
+    help: "OTLP exports, by whether the receiver accepted them in full.",
     labelNames: ["result"],
   });
   readonly #options: OtlpExporterOptions;
@@ -64,19 +64,19 @@ export class OtlpExporter {
     const isTaken = problem === undefined;
     this.#exports.add(1, { result: isTaken ? "taken" : "failed" });
     if (isTaken !== this.#wasTaken) {
-      const says = isTaken ? "the probes' figures are exported by OTLP" : `the export by OTLP fails: ${problem}`;
+      const says = isTaken ? "probe metrics are exported by OTLP" : `the export by OTLP fails: ${problem}`;
       this.#options.log[isTaken ? "info" : "warn"]({}, says);
     }
     this.#wasTaken = isTaken;
   }
 }
 
-/** A receiver that drops some points still answers 200, and says so in the body. */
+/** A receiver that drops some points still returns 200, and reports them in the body. */
 function findRejection(answer: string): string | undefined {
   try {
     const count = Number(readPath(JSON.parse(answer), "partialSuccess", "rejectedDataPoints"));
-    return count > 0 ? `the receiver rejects ${count} data points; its log says why` : undefined;
+    return count > 0 ? `the receiver rejects ${count} data points; see its log` : undefined;
   } catch {
-    return undefined; // Some receivers answer with an empty body.
+    return undefined; // Some receivers return an empty body.
   }
 }

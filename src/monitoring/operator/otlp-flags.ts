@@ -1,4 +1,4 @@
-/** The operator's flags about a receiver of OpenTelemetry's protocol. */
+/** The operator's flags for an OTLP receiver. */
 import { FlagFailure } from "../../lib/flag-failure.ts";
 import { type WebTarget } from "../../platform/net/web-request.ts";
 import type { FlagValues } from "../../lib/flag-table.ts";
@@ -31,10 +31,10 @@ export function parseOtlpFlags(values: OtlpValues): WebTarget | undefined {
 function parseReceiver(text: string): URL {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (url === undefined || !/^https?:$/.test(url.protocol)) {
-    throw new FlagFailure("--otlp is no URL of an OTLP/HTTP receiver, such as http://collector.monitoring:4318");
+    throw new FlagFailure("--otlp is not the URL of an OTLP/HTTP receiver, such as http://collector.monitoring:4318");
   }
   if (url.username !== "" || url.password !== "") {
-    throw new FlagFailure("--otlp must not hold a user or password: give the header Authorization in --otlp-headers");
+    throw new FlagFailure("--otlp must not contain a user or password: set the Authorization header in --otlp-headers");
   }
   url.pathname = url.pathname.replace(/\/v1\/metrics\/?$/, "");
   return url;

@@ -1,4 +1,4 @@
-/** What a probe is called in OpenTelemetry: the metric, buckets and attributes of the semantic conventions, where there are any. */
+/** Mapping of probes to OpenTelemetry: the metric, buckets and attributes of the semantic conventions, where they exist. */
 import { probeKindOf, type ProbeSpec } from "../../api/monitoring.ts";
 import { type ProbeSample } from "../api/prober-protocol.ts";
 
@@ -69,7 +69,7 @@ function nameProtocol(probe: ProbeSpec): Named {
   }
 }
 
-/** A sample does not carry the status, so it is known only of a right answer to a probe that expects one. */
+/** A sample does not carry the status, so it is known only for a successful probe that expects one. */
 function nameStatus({ http, https }: ProbeSpec): OtlpAttributes {
   const status = (http ?? https)?.expectStatus;
   return status === undefined ? {} : { "http.response.status_code": status };

@@ -1,4 +1,4 @@
-/** The certificate that the operator keeps for a namespace, with a real prober that is given it. */
+/** The certificate that the operator maintains for a namespace, with a real prober that is given it. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -64,7 +64,7 @@ afterAll(() => {
   rmSync(directory, { recursive: true });
 });
 
-test("a prober gets the orders of its own namespace, and no others", async () => {
+test("a prober gets the assignments of its own namespace, and no others", async () => {
   const [prober, credentials] = [new Prober(), await openCredentials(findSecret())];
   const own = await openCredentials(findSecret("twinrun/operator"));
   const server = await openProberServer({ listen: { host: "127.0.0.1", port: 0 }, credentials, prober, log });

@@ -1,4 +1,4 @@
-/** The operator's kept connections to probers and agents, with its own certificate. */
+/** The operator's persistent connections to probers and agents, with its own certificate. */
 import { PROBER_PORT, type ProbeOrder } from "../api/prober-protocol.ts";
 import { type ReadyProber } from "../core/probing/round-plan.ts";
 import { Failure } from "../../lib/failure.ts";
@@ -13,7 +13,7 @@ export type PeerClientsOptions = {
   readonly agentPort: number;
   /** Only tests have probers on another port than PROBER_PORT. */
   readonly proberPort?: number | undefined;
-  /** Only tests wait longer for an answer than TIMEOUT_MS. */
+  /** Only tests wait longer for a response than TIMEOUT_MS. */
   readonly timeoutMs?: number | undefined;
 };
 
@@ -32,7 +32,7 @@ export class PeerClients implements MonitoringPeers {
     this.#options = options;
   }
 
-  /** A tenant can run anything in a prober's place, so it may send only as much as its order can need. */
+  /** A tenant can run anything as a prober, so the response size is limited to what its assignment requires. */
   async askProber({ namespace, host }: ReadyProber, order: ProbeOrder): Promise<unknown> {
     const count = 1 + order.targets.length + order.paths.length;
     const client = await this.#open({

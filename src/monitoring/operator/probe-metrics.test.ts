@@ -8,7 +8,7 @@ import {
 import { parsePrometheusText } from "../../../test/fixtures/monitoring/prometheus-text.ts";
 import { ProbeMetrics } from "./probe-metrics.ts";
 
-/** The series that begin so, without the prefix twinrun_ and the buckets, as `NAME LABELS VALUE`. */
+/** The series with the given prefix, without the prefix twinrun_ and the buckets, as `NAME LABELS VALUE`. */
 const read = (metrics: ProbeMetrics, prefix = ""): readonly string[] =>
   [...parsePrometheusText(metrics.write()).values()]
     .flatMap(({ samples }) => samples)
@@ -21,7 +21,7 @@ function noteSlowdown(): ProbeMetrics {
   return metrics;
 }
 
-test("right answers are timed by phase, and the others are counted", () => {
+test("successful requests are timed by phase, and failures are counted", () => {
   const metrics = noteSlowdown();
   expect(read(metrics, "probe_duration_seconds_sum")).toEqual([
     "probe_duration_seconds_sum shop orders web total 3",

@@ -1,4 +1,4 @@
-/** What the probes found, for Prometheus. Only the leader collects rounds, so only the leader has these series. */
+/** Prometheus metrics of the probes. Only the leader collects rounds, so only the leader has these series. */
 import { type ProbeSpec } from "../../api/monitoring.ts";
 import { type MonitoringStatus, type ProbeStatus, type Slowdown } from "../../api/monitoring-status.ts";
 import { PROBE_PHASES, type ProbeSample } from "../api/prober-protocol.ts";
@@ -11,7 +11,7 @@ type NotedGuest = {
   readonly labels: { readonly namespace: string; readonly name: string };
   readonly probes: readonly ProbeSpec[];
   readonly status: MonitoringStatus;
-  /** Whether the last request of each probe was answered rightly; a probe that is not measured is absent. */
+  /** Success of each probe's last request; an unmeasured probe is absent. */
   readonly successes: ReadonlyMap<string, boolean>;
 };
 
@@ -23,13 +23,13 @@ export class ProbeMetrics {
   readonly #registry = new MetricsRegistry();
   readonly #duration = this.#registry.histogram({
     name: "twinrun_probe_duration_seconds",
-    help: "How long the requests took that were answered rightly: as a whole (phase total), and in the phases that add up to it.",
+    help: "Duration of successful requests: overall (phase total), and in the phases that add up to it.",
     labelNames: [...OF_PROBE, "phase"],
     bounds: BOUNDS,
   });
   readonly #failures = this.#registry.counter({
     name: "twinrun_probe_failures_total",
-    help: "Requests that were answered wrongly or not at all.",
+    help: "Requests that got a wrong response or none.",
     labelNames: [...OF_PROBE, "code"],
   });
   readonly #guests = new Map<string, NotedGuest>();
@@ -40,7 +40,9 @@ export class ProbeMetrics {
     this.#otlp = otlp;
   }
 
-  /** Counts the round's samples, and takes `status` for the guest's findings. A probe that has left the spec loses its series. */
+  /**
+   * Counts the round's samples, and stores `status` as the guest's findings. A probe removed from the spec loses its series.
+   */
   note(round: MonitoringRound, status: MonitoringStatus): void {
     this.#otlp?.histograms.note(round);
     const {
@@ -57,7 +59,7 @@ export class ProbeMetrics {
     this.#guests.set(`${namespace}/${name}`, { labels, probes, status, successes });
   }
 
-  /** Ends every series of the guest. */
+  /** Removes every series of the guest. */
   forget(namespace: string, name: string): void {
     this.#otlp?.histograms.forget(namespace, name);
     if (this.#guests.delete(`${namespace}/${name}`)) {
@@ -91,7 +93,7 @@ export class ProbeMetrics {
     );
   }
 
-  /** Returns whether the newest sample was right; undefined without samples. */
+  /** Returns whether the newest sample succeeded; undefined without samples. */
   #count(samples: readonly ProbeSample[], labels: MetricLabels): boolean | undefined {
     for (const { ms, phases, failure } of samples) {
       if (failure !== undefined) {
@@ -110,47 +112,47 @@ export class ProbeMetrics {
   }
 }
 
-/** The gauges of one scrape. They are made anew each time, so that no series outlives its finding. */
+/** The gauges of one scrape. They are recreated each time, so that no series outlives its finding. */
 class FindingGauges {
   readonly registry = new MetricsRegistry();
   readonly #success = this.registry.gauge({
     name: "twinrun_probe_success",
-    help: "1 if the probe's last request was answered rightly, else 0; absent while the probe is not measured.",
+    help: "1 if the probe's last request succeeded, else 0; absent while the probe is not measured.",
     labelNames: OF_PROBE,
   });
   readonly #state = this.registry.gauge({
     name: "twinrun_probe_state",
-    help: "1 for the state that the probe is in, 0 for the other states. Met means that it meets its objective.",
+    help: "1 for the state that the probe is in, 0 for the other states. Met means that it meets its SLO.",
     labelNames: [...OF_PROBE, "state"],
   });
   readonly #latency = this.registry.gauge({
     name: "twinrun_probe_latency_seconds",
-    help: "The mean time of the probe's last requests.",
+    help: "The mean latency of the probe's last requests.",
     labelNames: OF_PROBE,
   });
   readonly #healthy = this.registry.gauge({
     name: "twinrun_probe_healthy_latency_seconds",
-    help: "The mean time of the probe's requests in the last healthy window; absent if there was none.",
+    help: "The mean latency of the probe's requests in the last healthy window; absent if there was none.",
     labelNames: OF_PROBE,
   });
   readonly #objective = this.registry.gauge({
     name: "twinrun_probe_objective_seconds",
-    help: "How soon the probe's requests have to be answered; absent without an objective.",
+    help: "The probe's latency SLO; absent if it has none.",
     labelNames: OF_PROBE,
   });
   readonly #shares = this.registry.gauge({
     name: "twinrun_slowdown_seconds",
-    help: "While a slowdown lasts: the extra time of a request that each layer explains, and as layer Unexplained the rest.",
+    help: "During a slowdown: the extra latency that each layer explains. The remainder has the layer Unexplained.",
     labelNames: [...OF_PROBE, "layer"],
   });
   readonly #causes = this.registry.gauge({
     name: "twinrun_slowdown_cause",
-    help: "While a slowdown lasts: 1 for each layer that is its cause; absent if the cause is unknown. The subject says which one it is.",
+    help: "During a slowdown: 1 for each layer that is a cause; absent if the cause is unknown. The subject names the component.",
     labelNames: [...OF_PROBE, "layer", "subject"],
   });
   readonly #dependencies = this.registry.gauge({
     name: "twinrun_dependency_state",
-    help: "1 for the state that a dependency of the guest is in, 0 for the other states.",
+    help: "1 for the state that a dependency of the VM is in, 0 for the other states.",
     labelNames: ["namespace", "name", "kind", "dependency", "state"],
   });
 

@@ -1,4 +1,4 @@
-/** How the operator asks probers and agents every few seconds: JSON over one kept mutual-TLS connection to each. */
+/** The operator's client for polling probers and agents: JSON over one persistent mutual TLS connection to each. */
 import { Agent, type ClientRequest, type IncomingMessage, request } from "node:http";
 import { type Duplex } from "node:stream";
 import { Failure, hasErrorCode } from "../../lib/failure.ts";
@@ -14,7 +14,7 @@ export type KeptClientOptions = {
   readonly credentials: TlsCredentials;
   /** `{ service: "prober", name: NAMESPACE }` or `{ service: "node", name: NODE }`. Nothing is sent to anybody else. */
   readonly expected: ExpectedPeer;
-  /** For a whole question, with the connection if one has to be opened. Default: 4 s. */
+  /** Timeout of a request, including any connection setup. Default: 4 s. */
   readonly timeoutMs?: number | undefined;
   /** Default: 4 MiB. */
   readonly answerBytesMax?: number | undefined;
@@ -24,13 +24,13 @@ type AnswerProblem =
   | { readonly code: "AnswerLate" | "AnswerTooLong" | "AnswerNotJson" }
   | { readonly code: "AnswerRefused"; readonly status: number };
 
-/** The message quotes nothing of the answer, because a tenant can run anything with a prober's certificate. */
+/** The message quotes nothing of the response, because a tenant can run anything with a prober's certificate. */
 export class AnswerFailure extends Failure<AnswerProblem> {}
 
 const TIMEOUT_MS = 4_000;
 const ANSWER_BYTES_MAX = 4 * 1024 * 1024;
 
-/** Questions reject with an {@link AnswerFailure}, or with a NetFailure if the connection fails. They are sent one at a time. */
+/** Requests reject with an {@link AnswerFailure}, or with a NetFailure if the connection fails. They are sent one at a time. */
 export class KeptClient {
   readonly #options: KeptClientOptions;
   readonly #agent = new Agent({ keepAlive: true, maxSockets: 1 });
@@ -50,17 +50,17 @@ export class KeptClient {
     };
   }
 
-  /** Sends `body` as JSON, and resolves with the parsed answer. */
+  /** Sends `body` as JSON, and resolves with the parsed response. */
   post(path: string, body: unknown): Promise<unknown> {
     return this.#ask(path, JSON.stringify(body));
   }
 
-  /** Resolves with the parsed answer. */
+  /** Resolves with the parsed response. */
   get(path: string): Promise<unknown> {
     return this.#ask(path, undefined);
   }
 
-  /** Ends the connection; questions that are open, and later ones, are rejected. */
+  /** Closes the connection; pending and later requests are rejected. */
   close(): void {
     this.#closing.abort();
     this.#agent.destroy();
@@ -71,11 +71,11 @@ export class KeptClient {
     let sending = this.#send(path, body);
     const late = Promise.withResolvers<never>();
     const stopTimer = startLateTimer(timeoutMs, () => {
-      late.reject(this.#failure({ code: "AnswerLate" }, `has not answered within ${timeoutMs} ms`));
+      late.reject(this.#failure({ code: "AnswerLate" }, `has not responded within ${timeoutMs} ms`));
     });
     try {
       const response = await Promise.race([awaitResponse(sending), late.promise]).catch((error: unknown) => {
-        // The peer may have closed the kept connection just as the question left.
+        // The peer may have closed the idle connection just as the request was sent.
         if (!sending.reusedSocket || !hasErrorCode(error, "ECONNRESET")) {
           throw error;
         }
@@ -101,16 +101,16 @@ export class KeptClient {
     const { answerBytesMax = ANSWER_BYTES_MAX } = this.#options;
     const { statusCode: status = 0 } = response;
     if (status !== 200) {
-      throw this.#failure({ code: "AnswerRefused", status }, `answers with status ${status}`);
+      throw this.#failure({ code: "AnswerRefused", status }, `responds with status ${status}`);
     }
     const body = await readBoundedBody(response, answerBytesMax);
     if (body === undefined) {
-      throw this.#failure({ code: "AnswerTooLong" }, `answers with more than ${answerBytesMax} bytes`);
+      throw this.#failure({ code: "AnswerTooLong" }, `responds with more than ${answerBytesMax} bytes`);
     }
     try {
       return JSON.parse(body);
     } catch {
-      throw this.#failure({ code: "AnswerNotJson" }, "answers with something else than JSON");
+      throw this.#failure({ code: "AnswerNotJson" }, "responds with invalid JSON");
     }
   }
 

@@ -1,4 +1,4 @@
-/** The probers' pods on a played cluster, and what the status says when they do not run. */
+/** Prober pods on a fake cluster, and the status when they are not running. */
 import { afterEach, expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { nodeOfPod, PlayedMonitoring, startPod } from "../../../test/fixtures/monitoring/fake-monitoring.ts";
@@ -37,7 +37,7 @@ test("the guests of a namespace share one prober on each node, which a new leade
   });
 });
 
-test("pods, certificate and metrics go with the last probe, also if the leader changes just then", async () => {
+test("pods, certificate and metrics are removed with the last probe, also if the leader changes just then", async () => {
   world = new PlayedMonitoring({}, { name: "mail" });
   await world.pass(15);
   world.put(without);
@@ -70,7 +70,7 @@ test("pods are replaced once for other credentials, and once for another image",
   expect([...world.pods.values()]).toMatchObject([pod, pod]);
 });
 
-test("a refusal is told with the server's words, tried less and less often, and overcome", async () => {
+test("a refusal is reported with the server's message, and retried with backoff until it succeeds", async () => {
   world = new PlayedMonitoring({});
   world.refusal = "exceeded quota: small, requested: pods=1";
   await world.pass(900);
@@ -81,7 +81,7 @@ test("a refusal is told with the server's words, tried less and less often, and 
   expect(world.read()?.probes).toMatchObject([{ state: "Met" }]);
 });
 
-test("a pod that the kubelet turns away is told, and is made anew less and less often", async () => {
+test("a pod that the kubelet rejects is reported, and recreated with backoff", async () => {
   world = new PlayedMonitoring({});
   world.kubelet = () => ({
     status: { phase: "Failed", reason: "OutOfmemory", message: "Node didn't have enough resource" },
@@ -98,7 +98,7 @@ const withContainer = (container: Json) => (): Json => ({ status: { containerSta
 
 test.each<[string, PlayedMonitoring["kubelet"], Names]>([
   [
-    "its image cannot be had",
+    "its image cannot be pulled",
     withContainer({ state: { waiting: { reason: "ImagePullBackOff", message: "no such image" } } }),
     /ImagePullBackOff: no such image$/,
   ],
@@ -133,7 +133,7 @@ test("a drained node gets its prober back when it is uncordoned, and the guest i
   expect(listPlaces()).toEqual(["shop/node-a", "shop/node-b"]);
 });
 
-test("copies of a prober that a tenant has made get no order, and one of another name is left alone", async () => {
+test("copies of a prober that a tenant has created get no assignment, and one of another name is left alone", async () => {
   world = new PlayedMonitoring({});
   await world.pass(15);
   for (const pod of [...world.pods.values()]) {

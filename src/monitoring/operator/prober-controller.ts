@@ -1,4 +1,4 @@
-/** Makes and removes the probers' pods and their certificates, as prober-plan.ts says. For the leader alone. */
+/** Controller for prober pods and their certificates, which applies prober-plan.ts. It runs only in the leader. */
 import { type OwnerReference } from "../../api/object-meta.ts";
 import { type ProberSettings } from "../api/prober-settings.ts";
 import { type ClusterNode } from "../../cluster/core/objects/cluster-objects.ts";
@@ -34,7 +34,7 @@ export type ProberControllerOptions = {
   readonly certificates: Pick<Certificates, "keepLeaf">;
   readonly settings: ProberSettings;
   readonly findNode: (name: string) => ClusterNode | undefined;
-  /** Whether this process certainly leads at this moment. */
+  /** True only if this process is certain to be the leader now. */
   readonly isLeader: () => boolean;
   readonly nowMs: () => number;
   readonly log: Log;
@@ -45,7 +45,7 @@ export type GuestsByNamespace = ReadonlyMap<string, readonly ProbedGuest[]>;
 
 type Tenant = {
   readonly tries: Map<string, ProberTries>;
-  /** When the Secret was last looked after, and for which owners. */
+  /** Time and owners of the Secret's last reconciliation. */
   secret?: { readonly atMs: number; readonly owners: string };
 };
 
@@ -56,7 +56,7 @@ const labelSelector = Object.entries(PROBER_LABELS)
 
 export class ProberController {
   readonly #options: ProberControllerOptions;
-  /** The namespaces that have, or may still have, something of ours. */
+  /** The namespaces that have, or may still have, prober resources. */
   readonly #tenants = new Map<string, Tenant>();
   /** Pods are watched only while there is a tenant. */
   #pods: Reflector<GivenProber, ProberPod> | undefined;
@@ -69,7 +69,7 @@ export class ProberController {
     }
   }
 
-  /** Whether it is known which pods there are. */
+  /** True once the pod cache has synced. */
   get isSynced(): boolean {
     return this.#pods?.isSynced ?? false;
   }
@@ -78,7 +78,7 @@ export class ProberController {
     return listProberStates(this.#readFacts(namespace, guests));
   }
 
-  /** Does what is due now. Never rejects: the trouble of one namespace is logged, and the others are served. */
+  /** Reconciles all namespaces. Never rejects: an error in one is logged, and the others continue. */
   async keep(guests: GuestsByNamespace): Promise<void> {
     const withPods = this.#pods?.list().map(({ metadata }) => metadata.namespace ?? "") ?? [];
     const namespaces = new Set([...guests.keys(), ...this.#tenants.keys()]);
@@ -90,7 +90,7 @@ export class ProberController {
     }
     for (const namespace of new Set([...namespaces, ...withPods])) {
       await this.#keepNamespace(namespace, guests.get(namespace) ?? []).catch((error: unknown) => {
-        this.#options.log.warn({ namespace, error }, "the probers of a namespace cannot be looked after now");
+        this.#options.log.warn({ namespace, error }, "cannot reconcile the probers of a namespace");
       });
     }
   }
@@ -157,9 +157,9 @@ export class ProberController {
   /** A pod that cannot be removed must not keep the namespace's certificate from being renewed. */
   async #remove({ metadata: { namespace, name, uid } }: ProberPod): Promise<void> {
     const { cluster, log } = this.#options;
-    log.info({ namespace, name }, "a prober is removed");
+    log.info({ namespace, name }, "deleting a prober");
     await cluster.remove({ kind: cachedKinds.pod, namespace, name }, { uid }).catch((error: unknown) => {
-      log.warn({ namespace, name, error }, "a prober cannot be removed now");
+      log.warn({ namespace, name, error }, "cannot delete a prober");
     });
   }
 
@@ -170,18 +170,18 @@ export class ProberController {
     }
   }
 
-  /** The Secret is read each time, because a pod whose owner is gone would be taken for garbage. */
+  /** The Secret is read each time, because a pod whose owner is gone would be garbage collected. */
   async #create(wanted: WantedProber, tenant: Tenant, owners: readonly OwnerReference[]): Promise<void> {
     const { cluster, settings, nowMs, log } = this.#options;
     const { namespace, name, node } = wanted;
     const tries = countTry(tenant.tries.get(name), nowMs());
     try {
       const secretUid = await this.#keepSecret(namespace, tenant, owners);
-      log.info({ namespace, name, node }, "a prober is made");
+      log.info({ namespace, name, node }, "creating a prober");
       await cluster.create(encodeProberPod(wanted, settings, secretUid), { fieldManager: "twinrun-operator" });
       tenant.tries.set(name, tries);
     } catch (error) {
-      log.warn({ namespace, name, error }, "a prober cannot be made");
+      log.warn({ namespace, name, error }, "cannot create a prober");
       tenant.tries.set(name, { ...tries, refusal: sayRefusal(error) });
     }
   }

@@ -1,4 +1,4 @@
-/** What the operator's copy keeps of a pod with the labels of a prober. Nothing in it is trusted: a tenant may have made the pod. */
+/** Cache transform for pods with prober labels. Nothing in them is trusted, because a tenant may have created the pod. */
 import { isTrue } from "../../api/conditions.ts";
 import { type ProberPod, RECIPE_ANNOTATION } from "../core/probing/prober-pod.ts";
 import { type KubeObject } from "../../platform/kube/kube-object.ts";
@@ -44,7 +44,7 @@ function parseNetworkStatus(text: string | undefined, namespace: string): Prober
   return Object.fromEntries(entries);
 }
 
-/** A container that ends again and again has its own last words, which say more than the kubelet's CrashLoopBackOff. */
+/** The termination message of a crashing container is more informative than the kubelet's CrashLoopBackOff. */
 function findError(status: Json): string | undefined {
   const [container] = readObjects(status, "containerStatuses");
   const places = [

@@ -1,4 +1,4 @@
-/** Asks probers and agents for one round. Nothing here rejects, and every answer is checked before anybody reads it. */
+/** Collector that queries probers and agents for one round. It never rejects, and validates every response. */
 import { InputFailure } from "../../api/checked-input.ts";
 import { type NodeStats, parseNodeFigures } from "../api/node-stats.ts";
 import { parseProbeResults, type ProbeOrder } from "../api/prober-protocol.ts";
@@ -10,7 +10,7 @@ import { keyOf } from "../../platform/kube/kube-object.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 
-/** Both questions resolve with unchecked JSON, and reject well within a round if there is no answer. */
+/** Both queries resolve with unvalidated JSON, and reject well within a round if there is no response. */
 export interface MonitoringPeers {
   askProber(prober: ReadyProber, order: ProbeOrder): Promise<unknown>;
   askAgent(agent: { readonly node: string; readonly host: string }, guests: readonly string[]): Promise<unknown>;
@@ -28,7 +28,7 @@ export type RoundCollectorOptions = {
 
 export class RoundCollector {
   readonly #options: RoundCollectorOptions;
-  /** Who failed to answer in the round before and in this one. A silence is logged when it begins. */
+  /** Peers that did not respond in the previous round and in this one. Only the first failure in a row is logged. */
   #silent = { before: new Set<string>(), now: new Set<string>() };
 
   constructor(options: RoundCollectorOptions) {
@@ -45,15 +45,15 @@ export class RoundCollector {
   async askProber(prober: ReadyProber, order: ProbeOrder): Promise<ProberAnswer> {
     try {
       const answer = await this.#options.peers.askProber(prober, order);
-      return { atMs: this.#options.nowMs(), results: parseProbeResults(keepOrdered(answer, order), "its answer") };
+      return { atMs: this.#options.nowMs(), results: parseProbeResults(keepOrdered(answer, order), "its response") };
     } catch (error) {
       this.#noteSilence(`prober ${keyOf(prober)}`, error);
-      const says = error instanceof InputFailure ? "its answer is not that of a prober" : messageOf(error);
+      const says = error instanceof InputFailure ? "its response is not a valid prober response" : messageOf(error);
       return { atMs: this.#options.nowMs(), error: says };
     }
   }
 
-  /** Asks each node once that has a side of a guest that is probed. The figures of a node that does not answer are undefined. */
+  /** Queries each node with a side of a probed guest once. The stats of an unresponsive node are undefined. */
   askAgents(guests: readonly ProbedGuest[]): ReadonlyMap<string, Promise<NodeStats | undefined>> {
     const sides = guests.flatMap(({ guest, primary, standby, trouble }) =>
       trouble === undefined
@@ -79,7 +79,7 @@ export class RoundCollector {
       return undefined;
     }
     try {
-      return parseNodeFigures(await peers.askAgent({ node, host }, guests), `the figures of ${node}`);
+      return parseNodeFigures(await peers.askAgent({ node, host }, guests), `the metrics of ${node}`);
     } catch (error) {
       this.#noteSilence(`agent ${node}`, error);
       return undefined;
@@ -89,7 +89,7 @@ export class RoundCollector {
   #noteSilence(peer: string, error: unknown): void {
     this.#silent.now.add(peer);
     if (!this.#silent.before.has(peer)) {
-      this.#options.log.warn({ peer, error: messageOf(error).slice(0, 1_024) }, "no answer in a round of monitoring");
+      this.#options.log.warn({ peer, error: messageOf(error).slice(0, 1_024) }, "no response in a monitoring round");
     }
   }
 }

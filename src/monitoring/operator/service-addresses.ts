@@ -1,4 +1,4 @@
-/** The addresses of the Services that guests depend on. They are read by name now and then, so the operator lists no Services. */
+/** The addresses of the Services that guests depend on. They are polled by name, so the operator lists no Services. */
 import { findServiceAddress, listServices, type ServiceAddress } from "../core/probing/service-address.ts";
 import { type ProbedGuest } from "../core/probing/probed-guest.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";
@@ -28,7 +28,7 @@ export class ServiceAddresses {
     return this.#known.get(keyOf({ namespace, name }))?.found ?? { trouble: `Service ${name} has not been read yet` };
   }
 
-  /** Reads those that are due. Never rejects: while the API server is away, what was read last stays. */
+  /** Reads those that are due. Never rejects: while the API server is unavailable, the cached addresses are used. */
   async keep(guests: readonly ProbedGuest[], signal: AbortSignal): Promise<void> {
     const { cluster, nowMs, log } = this.#options;
     const names = guests.flatMap((guest) => listServices(guest).map((name) => ({ namespace: guest.namespace, name })));
@@ -43,7 +43,7 @@ export class ServiceAddresses {
         .then(
           (service) => findServiceAddress(name, service?.spec),
           (error: unknown) => {
-            log.warn({ namespace, name, error }, "a Service that a guest depends on cannot be read now");
+            log.warn({ namespace, name, error }, "cannot read a Service that a VM depends on");
             return this.find(namespace, name);
           },
         );

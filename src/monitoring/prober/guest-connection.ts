@@ -1,7 +1,7 @@
 /**
- * One connection to a guest, which is not trusted: what it may send for one request is limited, and only what is unread is kept.
+ * Connection to an untrusted guest. The response size per request is limited, and only unread data is buffered.
  *
- * Bytes are kept as Latin-1 text, one character each, which needs no buffer for each read. Reads reject with a ProbeFailure.
+ * Bytes are buffered as Latin-1 text, one character each, which needs no buffer for each read. Reads reject with a ProbeFailure.
  */
 import { connect, isIP, type Socket } from "node:net";
 import { connect as connectTls, createSecureContext, type SecureContext, type TLSSocket } from "node:tls";
@@ -11,7 +11,9 @@ import { type Stopwatch } from "./stopwatch.ts";
 const REQUEST_BYTES_MAX = 1024 * 1024;
 /** All connections read into this buffer; each read is copied out at once. */
 const LANDING = Buffer.allocUnsafe(64 * 1024);
-/** Node's first TLS 1.3 message has keys for these groups. A server that wants another group asks again, at a round trip's cost. */
+/**
+ * Node's TLS 1.3 ClientHello has key shares for these groups. A server that needs another group costs an extra round trip.
+ */
 const GROUPS_OFFERED = /X25519/i;
 
 let guestContext: SecureContext | undefined;
@@ -29,7 +31,7 @@ export class GuestConnection {
   #hasEnded = false;
   #wake: (() => void) | undefined;
 
-  /** Begins to connect; `watch` times the first request. */
+  /** Starts connecting; `watch` times the first request. */
   constructor(address: string, port: number, watch: Stopwatch) {
     this.#port = port;
     this.#watch = watch;
@@ -47,12 +49,12 @@ export class GuestConnection {
     return !this.#hasEnded;
   }
 
-  /** Whether the guest has sent something that nobody has read. */
+  /** True if received data has not been read yet. */
   get hasUnread(): boolean {
     return this.#unread !== "";
   }
 
-  /** Whether nothing has come back since the last {@link ask}. */
+  /** True if nothing has been received since the last {@link ask}. */
   get isOwedAnswer(): boolean {
     return this.#isOwedAnswer;
   }
@@ -61,7 +63,7 @@ export class GuestConnection {
     await this.#awaitEvent("connect");
   }
 
-  /** The certificate is not verified: guests have certificates of any authority, and the address is known to be the guest's. */
+  /** The certificate is not verified: guests have certificates from any CA, and the address is known to be the guest's. */
   async startTls(serverName: string | undefined): Promise<void> {
     guestContext ??= createSecureContext({ ca: [] });
     const watch = this.#watch;
@@ -84,20 +86,20 @@ export class GuestConnection {
     this.#count(hasShakenTwice(socket) ? 1 : 0);
   }
 
-  /** Ends a request. Until the next one, only the fact that something has come is kept. */
+  /** Ends a request. Until the next one, only the fact that data has arrived is recorded. */
   rest(): void {
     this.#watch = undefined;
     this.#unread = this.#unread.slice(0, 1);
   }
 
-  /** Begins a further request, and forgets what the guest has sent unasked. */
+  /** Starts another request, and discards unsolicited data. */
   reuse(watch: Stopwatch): void {
     this.#watch = watch;
     this.#unread = "";
     this.#receivedBytes = 0;
   }
 
-  /** Begins a round trip. In the phase `processing`, the first byte that comes back begins `transfer`. */
+  /** Starts a round trip. In the phase `processing`, the first byte received starts `transfer`. */
   ask(phase: "tls" | "login" | "processing", bytes?: Buffer): void {
     this.#watch?.enter(phase);
     this.#count(1);
@@ -107,13 +109,13 @@ export class GuestConnection {
     }
   }
 
-  /** Waits for work of the prober, whose time is not put down to the guest. */
+  /** Runs work of the prober itself, whose time is not charged to the guest. */
   async leaveOut<T>(work: () => Promise<T>): Promise<T> {
     this.#watch?.enter(undefined);
     return await work();
   }
 
-  /** What comes before `end`, which is consumed too; undefined if that is more than `lengthMax` bytes. */
+  /** Reads the data before `end`, which is consumed too; undefined if that is more than `lengthMax` bytes. */
   async readUntil(end: string, lengthMax: number): Promise<string | undefined> {
     let at = this.#unread.indexOf(end);
     while (at < 0 && this.#unread.length < lengthMax + end.length) {
@@ -147,7 +149,7 @@ export class GuestConnection {
     }
   }
 
-  /** A read that waits rejects with `failure`. */
+  /** A pending read rejects with `failure`. */
   close(failure?: ProbeFailure): void {
     if (this.#hasEnded) {
       return;
@@ -165,7 +167,7 @@ export class GuestConnection {
     socket.on("error", (error) => {
       this.close(parseSocketFailure(error, this.#port));
     });
-    // A socket that is wrapped in TLS tells of its end only by "close".
+    // A socket that is wrapped in TLS signals its end only by "close".
     for (const event of ["end", "close"]) {
       socket.on(event, () => {
         this.close();
@@ -186,7 +188,7 @@ export class GuestConnection {
     this.#isOwedAnswer = false;
     this.#receivedBytes += text.length;
     if (this.#receivedBytes > REQUEST_BYTES_MAX) {
-      this.close(new ProbeFailure("WrongAnswer", "the answer is longer than 1 MiB: ask for something smaller"));
+      this.close(new ProbeFailure("WrongAnswer", "the response is longer than 1 MiB: request something smaller"));
       return;
     }
     this.#unread = this.#watch === undefined ? text.slice(0, 1) : this.#unread + text;

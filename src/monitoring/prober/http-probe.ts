@@ -1,5 +1,5 @@
 /**
- * Probes `http` and `https`: one GET of HTTP/1.1. Only the status and the end of the answer are looked for (RFC 9112, section 6.3).
+ * Probes `http` and `https`: one GET of HTTP/1.1. Only the status and the end of the response are parsed (RFC 9112, section 6.3).
  *
  * Why not node:http: 50 requests a second with it alone take over 1 % of a core, which is the budget of all monitoring.
  */
@@ -40,13 +40,13 @@ export function createHttpProbe(address: string, probe: ProbeSpec, page: Page): 
 }
 
 async function readHead(connection: GuestConnection): Promise<Head> {
-  // Another protocol is known by its first bytes, without waiting for an empty line that never comes.
+  // Another protocol is detected by its first bytes, without waiting for an empty line that never comes.
   if ((await connection.read(5)) !== "HTTP/") {
     throw notSpoken("HTTP");
   }
   const fields = await connection.readUntil("\r\n\r\n", HEAD_BYTES_MAX);
   if (fields === undefined) {
-    throw new ProbeFailure("WrongAnswer", "the headers of the answer are longer than 32 KiB: ask for another path");
+    throw new ProbeFailure("WrongAnswer", "the response headers are longer than 32 KiB: request another path");
   }
   const [, minor, status] = /^1\.([01]) ([1-5]\d\d)(?: |\r|$)/.exec(fields) ?? [];
   if (status === undefined) {

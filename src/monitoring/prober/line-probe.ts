@@ -19,12 +19,15 @@ export function createLineProbe({ tcp, tls }: ProbeSpec): Dialogue {
       connection.ask("processing", question);
       const line = await connection.readUntil("\n", LINE_BYTES_MAX);
       if (line === undefined) {
-        const says = `the answer has no line feed within ${LINE_BYTES_MAX} bytes: correct the probe's port or its protocol`;
+        const says = `the response has no line feed within ${LINE_BYTES_MAX} bytes: correct the probe's port or its protocol`;
         throw new ProbeFailure("WrongAnswer", says);
       }
       const failure = line.includes(expected)
         ? undefined
-        : new ProbeFailure("WrongAnswer", "the line lacks the expected text: see the service's log, or correct expect");
+        : new ProbeFailure(
+            "WrongAnswer",
+            "the line does not contain the expected text: see the service's log, or correct expect",
+          );
       // A server greets only once on a connection.
       return { isReusable: question !== undefined, failure };
     },

@@ -1,4 +1,4 @@
-/** How long the prober itself was kept from running, so that a starved prober is not taken for a slow guest. */
+/** The prober's own scheduler stats, so that a starved prober is not mistaken for a slow guest. */
 import { readFileSync } from "node:fs";
 import { type ProbeResults } from "../api/prober-protocol.ts";
 import { parseSchedstat, type ThreadSchedule } from "../../lib/schedstat.ts";
@@ -9,7 +9,7 @@ type Totals = ThreadSchedule & { readonly atMs: number };
 export class OwnSchedule {
   #last = readTotals();
 
-  /** What has been added since the last call; undefined where the kernel does not tell. */
+  /** Returns the increase since the last call; undefined if the kernel does not provide it. */
   take(): ProbeResults["own"] {
     const [last, now] = [this.#last, readTotals()];
     this.#last = now;

@@ -1,4 +1,7 @@
-/** The round trip to an address below guests: its kernel answers a connection to a closed port at once, whatever else runs there. */
+/**
+ * Round trip time to an address next to the guests. Its kernel refuses a connection to a closed port at once,
+ * regardless of load.
+ */
 import { connect, type Socket } from "node:net";
 import { SAMPLES_MAX } from "../api/prober-protocol.ts";
 import { hasErrorCode } from "../../lib/failure.ts";
@@ -19,7 +22,7 @@ export class PathTarget {
     this.#timeoutMs = timeoutMs;
   }
 
-  /** Begins a round trip unless one is open. */
+  /** Starts a round trip unless one is in flight. */
   fire(): void {
     if (this.#socket?.destroyed === false && performance.now() - this.#startedAtMs < this.#timeoutMs) {
       return;
@@ -42,7 +45,7 @@ export class PathTarget {
     });
   }
 
-  /** The round trips that were answered since the last call, in milliseconds. */
+  /** The round trips that completed since the last call, in milliseconds. */
   takeRoundTrips(): number[] {
     return this.#roundTripsMs.splice(0);
   }

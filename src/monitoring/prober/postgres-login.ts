@@ -48,7 +48,7 @@ async function negotiateTls(connection: GuestConnection): Promise<void> {
   if (offer === "S") {
     await connection.startTls(undefined);
   } else if (offer !== "N") {
-    throw notSpoken("that of PostgreSQL");
+    throw notSpoken("the PostgreSQL protocol");
   }
 }
 
@@ -76,14 +76,17 @@ async function authenticate(
     }
   } else {
     const remedy = "allow scram-sha-256 for the probe's user in pg_hba.conf";
-    throw new ProbeFailure("LoginFailed", `PostgreSQL wants a kind of login that the prober lacks: ${remedy}`);
+    throw new ProbeFailure(
+      "LoginFailed",
+      `PostgreSQL requires an authentication method that the prober does not support: ${remedy}`,
+    );
   }
 }
 
 async function readDemand(connection: GuestConnection, expected: number): Promise<string> {
   const body = await readLoginStep(connection);
   if (decodeInt32(body, 0) !== expected) {
-    throw notSpoken("that of PostgreSQL");
+    throw notSpoken("the PostgreSQL protocol");
   }
   return body.slice(4);
 }
@@ -94,7 +97,7 @@ async function readLoginStep(connection: GuestConnection): Promise<string> {
     message = await readUnlessError(connection);
   }
   if (message.type !== "R" || message.body.length < 4) {
-    throw notSpoken("that of PostgreSQL");
+    throw notSpoken("the PostgreSQL protocol");
   }
   return message.body;
 }
@@ -105,7 +108,7 @@ async function readUnlessError(connection: GuestConnection): Promise<PostgresMes
     return message;
   }
   const state = parseSqlState(message.body);
-  // PgBouncer reports a wrong password as 08P01. A server that starts up or is full has not judged the password.
+  // PgBouncer reports a wrong password as 08P01. A server that starts up or is full has not checked the password.
   if (state.startsWith("28") || state === "08P01") {
     throw new ProbeFailure("LoginFailed", `PostgreSQL refuses the login (${state}): correct the Secret or pg_hba.conf`);
   }

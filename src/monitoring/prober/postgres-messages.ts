@@ -2,7 +2,7 @@
 import { type GuestConnection } from "./guest-connection.ts";
 import { notSpoken } from "./probe-failure.ts";
 
-/** Only the bodies of logins, errors, the key for cancelling and "ready" are kept; rows are skipped as they come. */
+/** Only authentication, error, cancellation key and ReadyForQuery bodies are buffered; rows are skipped. */
 const KEPT_TYPES = "REKZ";
 const KEPT_BYTES_MAX = 64 * 1024;
 
@@ -32,7 +32,7 @@ export async function readPostgresMessage(connection: GuestConnection): Promise<
   const [type, length] = [head.charAt(0), decodeInt32(head, 1) - 4];
   const isKept = KEPT_TYPES.includes(type);
   if (length < 0 || (isKept && length > KEPT_BYTES_MAX)) {
-    throw notSpoken("that of PostgreSQL");
+    throw notSpoken("the PostgreSQL protocol");
   }
   if (isKept) {
     return { type, body: await connection.read(length) };

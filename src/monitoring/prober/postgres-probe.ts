@@ -1,7 +1,7 @@
 /**
  * Probe `postgres`: one statement by the simple query protocol.
  *
- * Why not the package pg: it keeps a message of any length that the server announces, and it tells neither the phases of a login
+ * Why not pg: it buffers a message of any length that the server announces, and it exposes neither the phases of a login
  * nor its round trips.
  */
 import { type ProbeSpec } from "../../api/monitoring.ts";
@@ -47,7 +47,7 @@ async function readResult(connection: GuestConnection): Promise<Reply> {
   for (;;) {
     const { type, body } = await readPostgresMessage(connection);
     if (type === "Z") {
-      // A transaction that the statement has left open would hold its locks for as long as the connection is kept.
+      // A transaction that the statement has left open would hold its locks for as long as the connection is open.
       return { isReusable: body === "I", failure };
     }
     if (type === "E") {

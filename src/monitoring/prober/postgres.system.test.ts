@@ -1,4 +1,4 @@
-/** Against a real PostgreSQL, whose server programs `make setup` installs. */
+/** Tests against a real PostgreSQL server, which `make setup` installs. */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { chownSync, copyFileSync, globSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -91,7 +91,7 @@ const owner = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
     [{ database: "private" }, textWith("3D000", "database")],
     [{ query: "SELECT * FROM private" }, textWith("42P01", "query")],
     [{ query: "SELECT repeat('x', 2000000)" }, textWith("1 MiB")],
-  ])("%j is a wrong answer", async (postgres, message) => {
+  ])("%j is a wrong response", async (postgres, message) => {
     expect((await probe("trusted", postgres).take(1))[0]?.failure).toEqual({ code: "WrongAnswer", message });
   });
 
@@ -105,7 +105,7 @@ const owner = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
     expect(samples.filter(({ failure }) => failure !== undefined)).toEqual([]);
   });
 
-  test("a statement that is given up is cancelled in the server", async () => {
+  test("a statement that times out is cancelled in the server", async () => {
     const probing = probe("trusted", { query: "SELECT pg_sleep(600)" }, { timing: { timeoutMs: 1_000 } });
     const sleepers = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
     // On a busy machine a cancellation can come before its statement has begun, so any of the statements counts.

@@ -67,7 +67,7 @@ async function playPeer(listener: RequestListener, files = issueShared("shop", "
 }
 
 describe("the prober's server", () => {
-  test("takes the operator's order and answers with samples", async () => {
+  test("accepts the operator's assignment and responds with samples", async () => {
     const guest = await serveAsGuest(createTalker((socket) => socket.write("+PONG\r\n")));
     const client = await openClient((await openServer()).port);
     const ask = async () => parseProbeResults(await client.post("/round", orderProbe(guest.port, { redis: {} })), "it");
@@ -75,7 +75,7 @@ describe("the prober's server", () => {
     expect([sample.failure, sample.roundTripsCount]).toEqual([undefined, 2]);
   });
 
-  test("refuses what is no order, and goes on", async () => {
+  test("rejects an invalid assignment, and continues", async () => {
     const { port, round } = await openServer();
     const client = await openClient(port);
     await expect(client.post("/round", { targets: [{ address: "shop.example" }] })).rejects.toThrow("status 400");
@@ -85,7 +85,7 @@ describe("the prober's server", () => {
     expect(await client.post("/round", NOTHING)).toMatchObject(NOTHING);
   });
 
-  /** The order leaves with the last message of the handshake. Resolves with what comes back. */
+  /** Sends the assignment with the last message of the handshake. Resolves with the response. */
   async function orderAs(port: number, certificate: object): Promise<string> {
     const body = JSON.stringify(NOTHING);
     const socket = connect({ host: "127.0.0.1", port, ...certificate, rejectUnauthorized: false });
@@ -99,20 +99,20 @@ describe("the prober's server", () => {
   }
   const readPair = ({ certPath, keyPath }: TlsFiles) => ({ cert: readFileSync(certPath), key: readFileSync(keyPath) });
 
-  test.each(PEER_SERVICES)("follows an order of a %s only if that is the operator", async (service) => {
+  test.each(PEER_SERVICES)("accepts an assignment from a %s only if that is the operator", async (service) => {
     const { port, round } = await openServer();
     const answer = await orderAs(port, readPair(await issueShared("shop", service)));
     expect([answer, round.mock.calls.length]).toEqual(service === "operator" ? ["HTTP/1.1 200", 1] : ["", 0]);
   });
 
-  test("follows no order without a certificate, or with an operator's of another authority", async () => {
+  test("accepts no assignment without a certificate, or with an operator certificate from another CA", async () => {
     const [{ port, round }, directory] = [await openServer(), makeDirectory()];
     await createAuthority(directory);
     const foreign = await issueCertificate(directory, { identity: { service: "operator", name: "main" } });
     expect([await orderAs(port, {}), await orderAs(port, readPair(foreign)), round.mock.calls]).toEqual(["", "", []]);
   });
 
-  test("shows a new certificate without a restart", async () => {
+  test("presents a new certificate without a restart", async () => {
     const [directory, next] = [makeDirectory(), await issueShared("shop", "prober")];
     const files = { certPath: join(directory, "cert"), keyPath: join(directory, "key"), caPath: next.caPath };
     const install = ({ certPath, keyPath }: TlsFiles): void => {
@@ -132,7 +132,7 @@ describe("the prober's server", () => {
 });
 
 describe("the operator's client", () => {
-  test("keeps one connection to an agent, and replaces it if it ends as a question leaves", async () => {
+  test("keeps one connection to an agent, and replaces it if it closes as a request is sent", async () => {
     const agent = await playPeer(({ url, socket }, response) => {
       const isCut = url === "/cut" && agent.sockets.length === 1;
       return isCut ? socket.destroy() : response.end(JSON.stringify(url));
@@ -151,7 +151,7 @@ describe("the operator's client", () => {
   test.each([
     ["another namespace's prober", { service: "prober", name: "bank" }],
     ["the agent of a node with the namespace's name", { service: "node", name: "shop" }],
-  ] as const)("sends nothing to a prober when it looks for %s", async (_name, expected) => {
+  ] as const)("sends nothing to a prober when it expects %s", async (_name, expected) => {
     const listener = jest.fn<RequestListener>();
     const client = await openClient((await playPeer(listener)).port, { expected });
     await expect(client.post("/round", NOTHING)).rejects.toMatchObject({ detail: { code: "WrongCertificate" } });
@@ -194,7 +194,7 @@ describe("twinrun prober", () => {
     expect([status, stderr]).toEqual([2, textWith("--loopback")]);
   });
 
-  test("answers, does not probe its own pod, and ends cleanly on SIGTERM", async () => {
+  test("responds, does not probe its own pod, and exits cleanly on SIGTERM", async () => {
     const { certPath, keyPath, caPath } = await issueShared("shop", "prober");
     const child = spawn("sh", [
       script,

@@ -1,7 +1,7 @@
 /**
- * `POST /round` over mutual TLS, for the operator alone; the connection of any other certificate is closed.
+ * Prober server: `POST /round` over mutual TLS, for the operator only. Connections with any other certificate are closed.
  *
- * 200: the results; 400: the order is not understood; 404: anything else was asked; 413: the order is too long.
+ * 200: the results; 400: invalid assignment; 404: any other request; 413: the assignment is too long.
  */
 import { type IncomingMessage } from "node:http";
 import { createServer } from "node:https";
@@ -30,13 +30,14 @@ const IDLE_MS = 60_000;
 const CONNECTIONS_MAX = 64;
 
 export function openProberServer({ listen, credentials, prober, log }: ServerOptions): Promise<HttpsListener> {
-  // Orders rarely change, and checking one costs more than answering it.
+  // Assignments rarely change, and validating one costs more than responding to it.
   let last: { readonly text: string; readonly order: ProbeOrder } | undefined;
   const answer = (text: string): Answer => {
     try {
       last = last?.text === text ? last : { text, order: parseProbeOrder(JSON.parse(text)) };
     } catch (error) {
-      const says = error instanceof InputFailure ? error.message.slice(0, 2_048) : "the operator's order is not JSON";
+      const says =
+        error instanceof InputFailure ? error.message.slice(0, 2_048) : "the operator's probe assignment is not JSON";
       log.warn({}, says);
       return { status: 400, body: says };
     }
@@ -44,7 +45,7 @@ export function openProberServer({ listen, credentials, prober, log }: ServerOpt
   };
   const settings = { requestCert: true, rejectUnauthorized: true };
   const server = createServer({ ...credentials.material(), ...settings }, (request, response) => {
-    // An order may come in one packet with the handshake of a connection that has been closed for its certificate.
+    // A request may arrive in one packet with the handshake of a connection that has been closed for its certificate.
     if (request.socket.destroyed) {
       return;
     }
@@ -68,11 +69,11 @@ export function openProberServer({ listen, credentials, prober, log }: ServerOpt
   return listenHttps(server, listen, credentials);
 }
 
-/** The text of the order, or the answer that refuses the request. */
+/** Returns the request body, or the error response. */
 async function readOrder(request: IncomingMessage): Promise<string | Answer> {
   if (request.method !== "POST" || request.url !== "/round") {
-    return { status: 404, body: "there is POST /round" };
+    return { status: 404, body: "only POST /round is supported" };
   }
   const text = await readBoundedBody(request, ORDER_BYTES_MAX);
-  return text ?? { status: 413, body: `an order has at most ${ORDER_BYTES_MAX} bytes` };
+  return text ?? { status: 413, body: `a probe assignment has at most ${ORDER_BYTES_MAX} bytes` };
 }

@@ -45,7 +45,7 @@ describe("failures", () => {
     expect([detail.code, message]).toEqual(["Unreachable", textWith(code)]);
   });
 
-  test("a request without an answer is given up, and the next one has a new connection", async () => {
+  test("a request without a response times out, and the next one has a new connection", async () => {
     const { port, sockets } = await serveAsGuest(createTalker(() => undefined));
     const samples = await startProbing(port, line, { timing: { timeoutMs: 100 } }).take(2);
     expect(samples.map(({ failure, phases }) => [failure?.code, "connect" in phases])).toEqual([
@@ -55,7 +55,7 @@ describe("failures", () => {
     await awaitClosed(sockets[0]);
   });
 
-  test("a hanging request shows in each answer, is the only one open, and may still end well", async () => {
+  test("a pending request appears in each response, is the only one in flight, and may still succeed", async () => {
     const heard: string[] = [];
     const { port, sockets } = await serveAsGuest(createTalker((_socket, said) => heard.push(said)));
     const probing = startProbing(port, line, { timing: { hangingMs: 50 } });
@@ -85,8 +85,8 @@ describe("failures", () => {
   });
 });
 
-describe("orders", () => {
-  test("an equal order keeps the connection, a changed probe gets a new one, and a dropped one is closed", async () => {
+describe("assignments", () => {
+  test("an equal assignment keeps the connection, a changed probe gets a new one, and a dropped one is closed", async () => {
     const { port, sockets } = await serveEcho();
     const prober = openProber();
     const awaitSample = (probe: object, wanted: string) =>
@@ -117,7 +117,7 @@ describe("orders", () => {
     expect(own?.sinceMs).toBeGreaterThan(samples[0]?.ageMs ?? Infinity);
   });
 
-  test("probing stops without orders, and begins again with the next one", async () => {
+  test("probing stops without assignments, and resumes with the next one", async () => {
     const { port, sockets } = await serveEcho();
     const [prober, order] = [openProber({ timing: { orderLastsMs: 200 } }), orderProbe(port, line)];
     await until("the prober has connected", () => prober.round(order).targets[0]?.samples[0]);
@@ -196,7 +196,7 @@ describe("Secrets", () => {
   );
 });
 
-describe("the timetable", () => {
+describe("the scheduler", () => {
   afterEach(() => {
     jest.useRealTimers();
   });
@@ -220,13 +220,13 @@ describe("the timetable", () => {
       .sort((one, other) => one - other)
       .map((atMs, at, all) => atMs - (all[at - 1] ?? -Infinity));
 
-  test("50 kept connections are each asked once a second, in two wake-ups", () => {
+  test("50 persistent connections are each probed once a second, in two wake-ups", () => {
     const moments = play(guests, WORK.keptConnection);
     expect(moments.filter(({ length }) => length < 9 || length > 11)).toEqual([]);
     expect(new Set(moments.map((fired) => fired[3])).size).toBe(2);
   });
 
-  test("50 TLS handshakes a second are begun one by one", () => {
+  test("50 TLS handshakes a second are started one by one", () => {
     const moments = play(guests, WORK.handshake);
     expect(moments.filter(({ length }) => length < 9)).toEqual([]);
     expect(Math.min(...listGaps(moments))).toBeGreaterThanOrEqual(5);

@@ -1,4 +1,4 @@
-/** Probes what the last order names, and keeps the samples until the next order fetches them (monitoring/api/prober-protocol.ts). */
+/** Prober: probes the assigned targets, and buffers samples until the next request (monitoring/api/prober-protocol.ts). */
 import { type ProbeSpec } from "../../api/monitoring.ts";
 import { PATH_PORT, type ProbeOrder, type ProbeResults } from "../api/prober-protocol.ts";
 import { type Log, silentLog } from "../../platform/telemetry/log.ts";
@@ -10,7 +10,7 @@ import { SecretFiles } from "./secret-files.ts";
 import { Timetable } from "./timetable.ts";
 
 type ProberTiming = ProbeTiming & {
-  /** Probing stops when no order has come for so long. */
+  /** Probing stops after this long without an assignment. */
   readonly orderLastsMs: number;
 };
 
@@ -18,7 +18,7 @@ export type ProberOptions = {
   /** Holds SECRET/username and SECRET/password. */
   readonly credentialsDirectory?: string | undefined;
   readonly log?: Log;
-  /** For tests, whose servers are on this machine. The program never sets this option or the following ones. */
+  /** For tests, whose servers are on this machine. Production code never sets this option or the following ones. */
   readonly allowsLoopback?: boolean;
   readonly timing?: Partial<ProberTiming>;
   readonly pathPort?: number;
@@ -33,7 +33,7 @@ const TIMING: ProberTiming = {
 };
 const REQUESTS_PER_SECRET_READ = 10;
 
-/** `key` has all fields of the order's entry. */
+/** `key` has all fields of the assignment's entry. */
 type Running<Target> = { readonly key: string; readonly target: Target; readonly leave: () => void };
 
 export class Prober {
@@ -55,8 +55,8 @@ export class Prober {
   }
 
   /**
-   * Replaces the order, and returns the samples since the last call for all that it names; a new target has none yet.
-   * An order must not be changed afterwards: the same object is taken for the same order.
+   * Replaces the assignment, and returns the samples of its targets since the last call; a new target has none yet. The
+   * assignment must not be mutated afterwards, because it is compared by identity.
    */
   round(order: ProbeOrder): ProbeResults {
     if (order !== this.#order) {
@@ -66,7 +66,7 @@ export class Prober {
     this.#expiry = setTimeout(() => {
       (this.#options.log ?? silentLog).warn(
         {},
-        "no order has come from the operator: probing stops until the next one",
+        "no assignment received from the operator: probing stops until the next one",
       );
       this.close();
     }, this.#timing.orderLastsMs);
@@ -78,7 +78,7 @@ export class Prober {
     };
   }
 
-  /** Stops probing and closes all connections. A later order begins anew. */
+  /** Stops probing and closes all connections. A later assignment restarts it. */
   close(): void {
     clearTimeout(this.#expiry);
     this.#follow({ targets: [], paths: [] });

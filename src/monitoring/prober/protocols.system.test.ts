@@ -56,7 +56,7 @@ describe("tcp and tls", () => {
     expect(await outlineProbe(port, { tcp: { expect: "220" } }, 1)).toEqual(["WrongAnswer, 2"]);
   });
 
-  test("further lines of an answer are not taken for the next answer", async () => {
+  test("extra lines of a response are not mistaken for the next response", async () => {
     const { port } = await answerWith("pong\nand more\n");
     expect(await outlineProbe(port, { tcp: { send: "ping", expect: "pong" } }, 3)).toEqual([FIRST, KEPT, KEPT]);
   });
@@ -84,14 +84,14 @@ describe("tcp and tls", () => {
     ]);
   });
 
-  test("a port without TLS is a wrong answer", async () => {
+  test("a port without TLS is a wrong response", async () => {
     const [sample] = await startProbing((await answerWith("this is no TLS\n")).port, { tls: {} }).take(1);
     expect(sample?.failure).toEqual({ code: "WrongAnswer", message: textWith("TLS", "ERR_SSL_") });
   });
 });
 
 describe("http and https", () => {
-  test("asks for the path at the named site, on one connection", async () => {
+  test("requests the path at the named site, on one connection", async () => {
     const asked = new Set<string>();
     const server = createHttpServer({ keepAliveTimeout: 0 }, ({ method, headers, url }, response) => {
       asked.add(`${method} ${headers.host} ${url}`);
@@ -138,7 +138,7 @@ describe("http and https", () => {
     ["a length but no body", "HTTP/1.1 304 Not Modified\r\nContent-Length: 9\r\n\r\n"],
     ["early hints", `HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n${EMPTY}`],
     ["HTTP/1.0 and keep-alive", "HTTP/1.0 200 OK\r\nConnection: Keep-Alive\r\nContent-Length: 1\r\n\r\nx"],
-  ])("finds the end of an answer with %s that comes byte by byte", async (_name, answer) => {
+  ])("finds the end of a response with %s that comes byte by byte", async (_name, answer) => {
     const drip = (socket: Socket, rest: string): void => {
       if (rest !== "") {
         socket.write(rest.charAt(0), () => setImmediate(drip, socket, rest.slice(1)));
@@ -160,7 +160,7 @@ describe("http and https", () => {
   });
 
   test.each(["end", "resetAndDestroy"] as const)(
-    "a kept connection that meets its %s as a request leaves is replaced",
+    "a reused connection that meets its %s as a request is sent is replaced",
     async (ending) => {
       const talker = createTalker((socket, _said, turn) => (turn === 0 ? socket.write(EMPTY) : socket[ending]()));
       const { port } = await serveAsGuest(talker);
@@ -169,7 +169,7 @@ describe("http and https", () => {
   );
 
   test.each([
-    ["before its answer", ""],
+    ["before its response", ""],
     ["in its body", `${OK}Content-Length: 10\r\n\r\nhalf`],
   ])("a server that closes %s has failed", async (_name, answer) => {
     const { port } = await serveAsGuest(createTalker((socket) => socket.end(answer)));
@@ -266,7 +266,7 @@ describe("a hostile guest", () => {
     ["another protocol than Redis", { redis: {} }, "", filler, "Redis"],
     ["an error of its own making", { redis: {} }, "-PRIVATE words\r\n", filler, ["PING", "ERR"]],
     ["another protocol than PostgreSQL", postgres, "", filler, "PostgreSQL"],
-  ])("%s is a wrong answer that quotes nothing", async (...[, probe, beginning, rest, says]) => {
+  ])("%s is a wrong response that quotes nothing", async (...[, probe, beginning, rest, says]) => {
     const talker = createTalker((socket) => {
       flood(socket, beginning, rest);
     });
@@ -284,7 +284,7 @@ describe("a hostile guest", () => {
       Buffer.concat([encodePostgresMessage("E", "CPRIVATE\0MPRIVATE\0\0"), POSTGRES_READY]),
       "SQLSTATE",
     ],
-  ])("PostgreSQL that sends %s gives a wrong answer", async (_name, result, says) => {
+  ])("PostgreSQL that sends %s gives a wrong response", async (_name, result, says) => {
     const talker = createTalker((socket, _said, turn) => {
       socket.write(playPostgres(turn, result));
       if (turn === 2) {

@@ -4,7 +4,7 @@ import { type GuestConnection } from "./guest-connection.ts";
 import { notSpoken, ProbeFailure } from "./probe-failure.ts";
 
 const LINE_BYTES_MAX = 4_096;
-/** The first word of an error is the guest's free choice, so only these words are passed on. */
+/** The guest controls the first word of an error, so only these codes are passed on. */
 const ERROR_CODES = [
   "BUSY",
   "CLUSTERDOWN",
@@ -39,7 +39,10 @@ export function createRedisProbe(secretName: string | undefined): Dialogue {
       connection.ask("processing", PING);
       const code = await readErrorCode(connection, "+PONG");
       if (code === "NOAUTH") {
-        throw new ProbeFailure("NoCredentials", "Redis wants a login (NOAUTH): name a Secret in credentialsSecretRef");
+        throw new ProbeFailure(
+          "NoCredentials",
+          "Redis requires a login (NOAUTH): name a Secret in credentialsSecretRef",
+        );
       }
       const failure =
         code === undefined ? undefined : new ProbeFailure("WrongAnswer", `PING fails (${code}): see the log of Redis`);
@@ -48,14 +51,14 @@ export function createRedisProbe(secretName: string | undefined): Dialogue {
   };
 }
 
-/** Undefined if the answer is `right`. */
+/** Undefined if the response is `right`. */
 async function readErrorCode(connection: GuestConnection, right: string): Promise<string | undefined> {
   const line = await connection.readUntil("\r\n", LINE_BYTES_MAX);
   if (line === right) {
     return undefined;
   }
   if (line?.startsWith("-") !== true) {
-    throw notSpoken("that of Redis");
+    throw notSpoken("the Redis protocol");
   }
   return ERROR_CODES.find((code) => line.startsWith(`-${code} `)) ?? "ERR";
 }

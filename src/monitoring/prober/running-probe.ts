@@ -1,4 +1,4 @@
-/** One probe of one guest: its kept connection, the one request that may be open, and the samples since the last answer. */
+/** One probe of one guest: its persistent connection, its single in-flight request, and its uncollected samples. */
 import { connect } from "node:net";
 import { type ProbeSpec } from "../../api/monitoring.ts";
 import { type ProbeSample, SAMPLES_MAX } from "../api/prober-protocol.ts";
@@ -14,20 +14,19 @@ import { type Measured, Stopwatch, toMicroseconds } from "./stopwatch.ts";
 import { WORK } from "./timetable.ts";
 
 export type ProbeTiming = {
-  /** From one request of a target to its next. */
+  /** Interval between the requests to a target. */
   readonly everyMs: number;
-  /** After so long a request is given up. */
   readonly timeoutMs: number;
-  /** A request that has been open for so long is shown in an answer before it ends. */
+  /** A request that has been in flight for this long is reported as pending. */
   readonly hangingMs: number;
-  /** The pause after a refused login. It doubles with each further refusal, four times. */
+  /** The backoff after a refused login. It doubles with each further refusal, four times. */
   readonly loginPauseMs: number;
 };
 
 type TargetOptions = {
   readonly address: string;
   readonly probe: ProbeSpec;
-  /** Why the address must not be connected to. */
+  /** The reason that the address must not be probed. */
   readonly refusal: string | undefined;
   readonly secrets: SecretFiles;
   readonly timing: ProbeTiming;
@@ -47,7 +46,7 @@ export class RunningProbe {
   #connection: GuestConnection | undefined;
   #login: ProbeLogin | undefined;
   #refused: RefusedLogin | undefined;
-  /** The watch of the open request. */
+  /** The stopwatch of the in-flight request. */
   #watch: Stopwatch | undefined;
   #deadline: NodeJS.Timeout | undefined;
   #isClosed = false;
@@ -72,7 +71,7 @@ export class RunningProbe {
     return (tls ?? https ?? postgres) === undefined ? WORK.newConnection : WORK.handshake;
   }
 
-  /** Sends a request unless one is open. */
+  /** Sends a request unless one is in flight. */
   fire(): void {
     if (this.#watch === undefined) {
       void this.#measure();
@@ -146,7 +145,7 @@ export class RunningProbe {
       try {
         return await this.#dialogue.ask(kept);
       } catch (error) {
-        // A server may close an idle connection just as a request leaves. Clients then ask again on a new one.
+        // A server may close an idle connection just as a request is sent. Clients then retry on a new one.
         const isUnanswered = error instanceof ProbeFailure && error.detail.code === "Closed" && kept.isOwedAnswer;
         const isStale = isUnanswered || error instanceof IdleFailure;
         if (!isStale || this.#isClosed) {
@@ -231,7 +230,7 @@ function timedOut(watch: Stopwatch | undefined, afterMs: number): ProbeFailure {
   return new ProbeFailure(
     "TimedOut",
     watch?.phase === "connect"
-      ? `no connection within ${seconds} s: see whether the guest runs, and whether firewalls and NetworkPolicies let the prober in`
-      : `no complete answer within ${seconds} s: see whether the service hangs, and whether it speaks the probe's protocol`,
+      ? `no connection within ${seconds} s: check that the VM is running, and that firewalls and NetworkPolicies admit the prober`
+      : `no complete response within ${seconds} s: check whether the service hangs, and whether it speaks the probe's protocol`,
   );
 }

@@ -3,23 +3,23 @@ import { createHash, createHmac, pbkdf2, randomBytes } from "node:crypto";
 import { promisify } from "node:util";
 import { ProbeFailure } from "./probe-failure.ts";
 
-/** The server chooses how long the client computes. PostgreSQL asks for 4,096 iterations unless it is told otherwise. */
+/** The server chooses how long the client computes. PostgreSQL defaults to 4,096 iterations. */
 const ITERATIONS_MAX = 1_000_000;
 
 const sign = (key: Buffer, text: string): Buffer => createHmac("sha256", key).update(text).digest();
 
-/** One for each probe. It keeps the salted password, whose making costs more than all the rest of a login. */
+/** One per probe. It caches the salted password, whose derivation costs more than the rest of a login. */
 export class ScramClient {
   #nonce = "";
   #salted: { readonly of: string; readonly key: Buffer } | undefined;
 
-  /** Begins a login. PostgreSQL takes the user's name from the start of the connection instead. */
+  /** Starts a login. The user name is empty, because PostgreSQL takes it from the startup message. */
   writeFirst(): string {
     this.#nonce = randomBytes(18).toString("base64");
     return `n,,n=,r=${this.#nonce}`;
   }
 
-  /** The answer to the server's challenge, and what a server that knows the password says next. Rejects with a ProbeFailure. */
+  /** Returns the response to the server's challenge, and the expected server signature. Rejects with a ProbeFailure. */
   async writeFinal(challenge: string, password: string): Promise<{ readonly final: string; readonly proof: string }> {
     const [, nonce = "", salt = "", count] = /^r=([!-+\--~]+),s=([A-Za-z0-9+/=]+),i=([1-9]\d*)$/.exec(challenge) ?? [];
     if (!nonce.startsWith(this.#nonce) || !(Number(count) <= ITERATIONS_MAX)) {
@@ -41,7 +41,7 @@ export class ScramClient {
   async #salt(password: string, salt: string, iterations: number): Promise<Buffer> {
     const of = `${iterations},${salt},${password}`;
     if (this.#salted?.of !== of) {
-      // SASLprep (RFC 4013) comes to this for passwords without control characters.
+      // SASLprep (RFC 4013) reduces to this for passwords without control characters.
       const prepared = password.replaceAll(/\p{Zs}/gu, " ").normalize("NFKC");
       const key = await promisify(pbkdf2)(prepared, Buffer.from(salt, "base64"), iterations, 32, "sha256");
       this.#salted = { of, key };

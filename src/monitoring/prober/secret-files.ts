@@ -35,7 +35,7 @@ export class SecretFiles {
     return known.login;
   }
 
-  /** Forgets all other Secrets. */
+  /** Evicts all other Secrets. */
   keepOnly(names: ReadonlySet<string | undefined>): void {
     for (const name of this.#known.keys()) {
       if (!names.has(name)) {

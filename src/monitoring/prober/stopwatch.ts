@@ -3,7 +3,7 @@ import { type ProbePhase, type ProbeSample } from "../api/prober-protocol.ts";
 /** A sample before it is sent. `endedAtMs` is of `performance.now()`. */
 export type Measured = Omit<ProbeSample, "ageMs"> & { readonly endedAtMs: number };
 
-/** Microseconds are enough, and keep an answer short. */
+/** Microseconds are enough, and keep a response short. */
 export const toMicroseconds = (ms: number): number => Math.round(ms * 1_000) / 1_000;
 
 /** Times one request. Every moment belongs to one phase, so the phases add up to the whole. */
@@ -26,7 +26,7 @@ export class Stopwatch {
     this.#sinceMs = nowMs;
   }
 
-  /** The request up to now; the watch runs on. */
+  /** Returns the measurement so far; the stopwatch keeps running. */
   read(failure?: ProbeSample["failure"]): Measured {
     const endedAtMs = performance.now();
     const phases = { ...this.#phases };

@@ -1,22 +1,22 @@
 /**
- * When in each second a target is asked.
+ * Probe scheduler: assigns each target a slot within the second.
  *
- * Waking up costs more processor time than a request does, so targets share a slot. But an answer is not seen while the prober
- * works for other targets, so only about a millisecond of work is begun at once, and the rest of a slot a little later. Targets of
- * one address get different slots, so that they do not wait for each other in the guest.
+ * A wake-up costs more CPU time than a request, so targets share a slot. But a response is not seen while the prober
+ * works on other targets, so only about a millisecond of work starts at once, and the rest of a slot a little later.
+ * Targets with the same address get different slots, so that they do not wait for each other in the guest.
  */
 const SLOT_BITS = 6;
 const SLOTS_COUNT = 2 ** SLOT_BITS;
-/** What a request costs the prober, and how much of that is begun at once. */
+/** Relative CPU cost of a request, and the maximum cost that is started at once. */
 export const WORK = { nothing: 0, keptConnection: 1, newConnection: 5, handshake: 25 } as const;
 const BURST_WORK_MAX = 25;
-/** From one burst to the next while targets wait, as a share of the second. */
+/** Pause between bursts while targets wait, as a fraction of the second. */
 const BURST_PAUSE = 0.005;
-/** Seconds vary in length by this share, so that a probe does not always meet the same moment of a guest's own rhythm. */
+/** Seconds vary in length by this fraction, so that a probe does not lock to periodic activity in the guest. */
 const JITTER = 0.05;
 
 export type Timed = {
-  /** What `fire` would cost now, as one of {@link WORK}. */
+  /** The current cost of `fire`, as one of {@link WORK}. */
   readonly work: number;
   fire(): void;
 };
@@ -58,7 +58,7 @@ export class Timetable {
     };
   }
 
-  /** The first slot with room and without the address, or else the emptiest one. */
+  /** The first slot with capacity and without the address, or else the emptiest one. */
   #choose(address: string): Map<Timed, string> {
     const slots = FILLING_ORDER.flatMap((index) => this.#slots[index] ?? []);
     const free = slots.find((slot) => slot.size < BURST_WORK_MAX && ![...slot.values()].includes(address));
@@ -74,7 +74,7 @@ export class Timetable {
     const slotMs = this.#everyMs / SLOTS_COUNT;
     const atMs = this.#secondStartMs + index * slotMs;
     const wake = (): void => {
-      // After a stall the later slots are put off too, instead of being caught up with.
+      // After a stall the later slots are postponed too, instead of catching up.
       this.#secondStartMs += Math.max(0, performance.now() - atMs - slotMs);
       this.#planFrom(index + 1);
       for (const target of this.#slots[index]?.keys() ?? []) {
