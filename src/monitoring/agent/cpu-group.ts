@@ -1,5 +1,5 @@
 /**
- * Finds the directories of the control group that limits a process's processors, and of the groups above it.
+ * Finds the directories of the cgroup that limits a process's CPU time, and of its ancestors.
  *
  * Any mount of the agent that shows the group will do. A container's /sys/fs/cgroup may show only the container's own group, so the
  * chart mounts the node's as well. In a cgroup namespace the kernel writes all paths relative to the namespace's root, with `..` for
@@ -64,7 +64,7 @@ function findBelow(
     .find((names) => isWanted(join(directory, ...names)));
 }
 
-/** Looks among the threads, because a threaded group of version 2 refuses to list processes. */
+/** Searches the thread list, because a threaded cgroup (v2) cannot list its processes. */
 function hasThread(directory: string, version: 1 | 2, tid: number): boolean {
   const threads = readProcText(join(directory, version === 1 ? "tasks" : "cgroup.threads")) ?? "";
   return threads.split("\n").includes(String(tid));

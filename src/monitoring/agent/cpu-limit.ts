@@ -1,6 +1,6 @@
 /**
- * The limit on the processors of one process, and for how long it was used up. A limit may be set on any control group above the
- * process, as Kubernetes sets one on the pod; it may change, and the process may be moved to another group.
+ * CPU limit and throttled time of one process. A limit may be set on any ancestor cgroup (Kubernetes sets one on the
+ * pod). It may change, and the process may be moved to another cgroup.
  */
 import { join } from "node:path";
 import { type SideStats } from "../api/node-stats.ts";
@@ -59,7 +59,7 @@ export class CpuLimit {
   }
 }
 
-/** The names and units of each version; quota and period are in microseconds in both. Version 2 has the period behind the quota. */
+/** File names and units by cgroup version. Quota and period are in microseconds; version 2 has both in one file. */
 const FORMATS = {
   1: { quota: "cpu.cfs_quota_us", period: "cpu.cfs_period_us", throttled: /^throttled_time (\d+)$/m, perMs: 1e6 },
   2: { quota: "cpu.max", period: undefined, throttled: /^throttled_usec (\d+)$/m, perMs: 1e3 },
@@ -81,11 +81,11 @@ class GroupLimit {
     this.#throttled = this.#stat.readNumber(this.#format.throttled) ?? 0;
   }
 
-  /** `throttledSinceMs` is the time since the previous reading for which the limit was used up. */
+  /** `throttledSinceMs` is the throttled time since the previous reading. */
   read(): { readonly cores: number | undefined; readonly throttledSinceMs: number } {
     const cores = this.#readCores();
     const before = this.#throttled;
-    // To read cpu.stat makes the kernel add up all groups below, which is wasted on a group without a limit.
+    // Reading cpu.stat makes the kernel sum all descendants, which is wasted on a group without a limit.
     if (cores !== undefined || this.#wasLimited) {
       this.#throttled = this.#stat.readNumber(this.#format.throttled) ?? before;
     }

@@ -1,13 +1,13 @@
-/** A small file of /proc or of a control group that is read again and again. It stays open, so a reading is one system call. */
+/** Small procfs or cgroup file that is polled. It stays open, so each read is one system call. */
 import { closeSync, openSync, readSync } from "node:fs";
 
-/** One buffer serves all files, because reading is synchronous. A longer file is cut off. */
+/** One buffer serves all files, because reading is synchronous. A longer file is truncated. */
 const BUFFER = Buffer.allocUnsafe(16 * 1024);
 
 export class KernelFile {
   #fd: number | undefined;
 
-  /** A file that cannot be opened is no error: it reads as undefined. */
+  /** A file that cannot be opened is not an error: it reads as undefined. */
   constructor(path: string) {
     try {
       this.#fd = openSync(path, "r");

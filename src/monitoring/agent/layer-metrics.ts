@@ -1,4 +1,6 @@
-/** The figures of the layers for Prometheus. Counters go on over new engines and QEMUs, and begin anew with the agent. */
+/**
+ * Prometheus metrics of the layers. Counters continue across engine and QEMU restarts, and reset when the agent restarts.
+ */
 import { type SideStats } from "../api/node-stats.ts";
 import { type MetricLabels, MetricsRegistry } from "../../platform/telemetry/metrics.ts";
 
@@ -8,22 +10,22 @@ export class LayerMetrics {
   readonly #registry = new MetricsRegistry();
   readonly #vcpu = this.#registry.counter({
     name: "twinrun_guest_vcpu_seconds_total",
-    help: "Time for which the guest's virtual processors ran, or were ready and waited for a processor of the node.",
+    help: "Time that the VM's vCPUs spent running, or runnable and waiting for a CPU of the node.",
     labelNames: ["guest", "state"],
   });
   readonly #throttled = this.#registry.counter({
     name: "twinrun_guest_vcpu_throttled_seconds_total",
-    help: "Time for which the limit on the processors of the guest's QEMU was used up.",
+    help: "Time that the VM's QEMU was throttled by its CPU limit.",
     labelNames: ["guest"],
   });
   readonly #diskSeconds = this.#registry.counter({
     name: "twinrun_guest_disk_seconds_total",
-    help: "Time that the disk's requests took: the guest's where it runs, the engine's at a standby.",
+    help: "Time spent on disk requests: those of the VM on the primary, those of the engine on the standby.",
     labelNames: ["guest", "disk"],
   });
   readonly #diskRequests = this.#registry.counter({
     name: "twinrun_guest_disk_requests_total",
-    help: "Requests that the disk has answered, flushes included.",
+    help: "Completed disk requests, including flushes.",
     labelNames: ["guest", "disk"],
   });
   readonly #pressure = this.#registry.gauge({
@@ -34,7 +36,9 @@ export class LayerMetrics {
   /** The totals that were counted last, by guest and series. */
   readonly #counted = new Map<string, { readonly instance: string; readonly totals: Map<string, number> }>();
 
-  /** A total counts from the first time it is seen, because a QEMU that outlives its engine brings along what was counted before. */
+  /**
+   * The first value of a total is only a baseline, because a QEMU that outlives its engine reports what was already counted.
+   */
   take({ guest, instance, vcpus, limit, disks = [] }: LayerTotals): void {
     const known = this.#counted.get(guest);
     const totals = known?.instance === instance ? known.totals : new Map<string, number>();

@@ -1,4 +1,4 @@
-/** The figures of a made-up node: its /proc, its /sys and its control groups are plain files here. */
+/** Stats of a fake node, whose /proc, /sys and cgroups are plain files. */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
@@ -49,7 +49,7 @@ function open(paths: Partial<LayerStatsOptions> = { proc: join(root, "proc"), sy
   return layers;
 }
 
-/** As the operator gets them. */
+/** Reads the stats in the form that the operator receives. */
 const read = async (...names: readonly string[]): Promise<NodeStats> =>
   parseNodeFigures(JSON.parse(JSON.stringify(await open().read(names))), "the figures");
 const readWeb = async (): Promise<SideStats> => present((await read("web")).guests[0], "the guest");
@@ -77,7 +77,7 @@ afterEach(() => {
   rmSync(root, { recursive: true });
 });
 
-test("an answer joins what the kernel, the engine and the heartbeats know, of the guests that were asked for", async () => {
+test("a response combines kernel, engine and heartbeat stats for the requested guests", async () => {
   const told = {
     disks: [{ id: "disk0", count: 4, ms: 8 }],
     hold: { count: 2, ms: 9 },
@@ -129,13 +129,13 @@ test("what cannot be read is absent, and never zero", async () => {
   expect({ pressure: figures.pressure, vcpus, engine, limit, mainLoop }).toEqual({ mainLoop: { runMs: 5, waitMs: 6 } });
 });
 
-test("nothing is told of a process that has got the id of the guest's QEMU", async () => {
+test("nothing is reported for a process that reuses the PID of the guest's QEMU", async () => {
   assign("web", { qemu: { ...qemu, startTime: "776" } });
   const { vcpus, mainLoop, memory, engine } = await readWeb();
   expect({ vcpus, mainLoop, memory, engine }).toEqual({ engine: { runMs: 7, waitMs: 8 } });
 });
 
-test("an answer has the totals that an engine sends when asked, and the last ones of an engine that is silent", async () => {
+test("a response has fresh totals from a responsive engine, and the last ones from an unresponsive engine", async () => {
   const ask = (guest: string, refreshTotals: () => Promise<void>): void => {
     guests.set(guest, { ...present(guests.get(guest), guest), refreshTotals });
   };
@@ -148,7 +148,7 @@ test("an answer has the totals that an engine sends when asked, and the last one
   expect((await read("web", "db")).guests).toMatchObject([{ packetsCount: 2 }, { packetsCount: 1 }]);
 });
 
-test("resyncs count the bytes of whole copies alone, over all engines and their ends", async () => {
+test("resyncs count only the bytes of full copies, across all engines and their exits", async () => {
   const report = (guest: string, state: string, sentBytes: number): void => {
     open().reported(guest, buildReport({ state, checkpoint: { ...buildReport().checkpoint, sentBytes } }));
   };
@@ -219,7 +219,7 @@ describe("the limit", () => {
   });
 });
 
-test("counters for Prometheus go on over a new engine, count nothing twice, and go with their guest", () => {
+test("Prometheus counters continue across engine restarts, count nothing twice, and are removed with their guest", () => {
   const scrape = (name: string): readonly unknown[] =>
     (parsePrometheusText(open().writeMetrics()).get(name)?.samples ?? []).map(({ labels, value }) => [labels, value]);
   const requests = (instance: string, count: number): readonly unknown[] => {
@@ -243,7 +243,7 @@ test("counters for Prometheus go on over a new engine, count nothing twice, and 
   expect(open().writeMetrics()).not.toContain('guest="web"');
 });
 
-test("the files of the real kernel are understood, and closed when the engine ends", async () => {
+test("the files of the real kernel are parsed, and closed when the engine exits", async () => {
   const self = present(readIdentity(process.pid), "this process");
   const engineView = {
     pid: self.pid,

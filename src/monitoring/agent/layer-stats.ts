@@ -1,6 +1,6 @@
 /**
- * The figures of every layer below the guests of this node (node-stats.ts): what their engines tell, what the kernel knows of
- * their processes, and what the agent's heartbeats measure. Files of a guest are opened when somebody first asks about it.
+ * Stats collector for the layers below this node's guests (node-stats.ts). It combines engine reports, kernel stats of
+ * the processes, and heartbeat round trips. A guest's files are opened on the first request for it.
  */
 import { type NodeStats, type SideStats } from "../api/node-stats.ts";
 import { type EngineReport, type GuestAssignment, type Link } from "../../replication/core/assignment.ts";
@@ -11,7 +11,7 @@ import { LayerMetrics } from "./layer-metrics.ts";
 import { NodeLoad } from "./node-load.ts";
 import { type ProcessFigures, SideProcesses } from "./side-processes.ts";
 
-/** What is needed of a GuestRunner. */
+/** The subset of GuestRunner that the collector needs. */
 export type MeasuredGuest = {
   readonly assignment: Pick<GuestAssignment, "peerNode" | "links">;
   /** Undefined while no engine runs, and until it has reported. */
@@ -30,7 +30,7 @@ export type LayerStatsOptions = {
   readonly sys?: string;
 };
 
-/** An engine or a QEMU that takes longer must not keep the figures of the others back, so its last totals serve. */
+/** A slow engine or QEMU must not delay the stats of the others, so its last totals are used after this timeout. */
 const ENGINE_PATIENCE_MS = 500;
 
 const isCopying = ({ state, resync }: EngineReport): boolean =>
@@ -42,7 +42,7 @@ export class LayerStats {
   readonly #load: NodeLoad;
   readonly #metrics = new LayerMetrics();
   readonly #processes = new Map<string, { readonly instance: string; readonly files: SideProcesses }>();
-  /** The last report of each engine that was in a whole copy when it sent that report. */
+  /** The last report of each engine that was in a full copy when it sent that report. */
   readonly #copying = new Map<string, EngineReport>();
   #copiedBytes = 0;
 
@@ -93,7 +93,7 @@ export class LayerStats {
     };
   }
 
-  /** Asks no engine, so the totals of disks are up to five seconds old. */
+  /** Does not query the engines, so disk totals are up to five seconds old. */
   writeMetrics(): string {
     for (const [guest, { engineView }] of this.#options.guests) {
       if (engineView !== undefined) {

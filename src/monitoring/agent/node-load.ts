@@ -1,4 +1,4 @@
-/** How many processors the node has, and how much its tasks wait for processors, disks and memory. */
+/** Node load: the CPU count, and pressure stall information for CPU, I/O and memory. */
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { type NodeStats } from "../api/node-stats.ts";
@@ -15,7 +15,9 @@ export class NodeLoad {
     this.#online = new KernelFile(join(sys, "devices/system/cpu/online"));
   }
 
-  /** Counts the node's processors. Node's own count is only the fallback, because it is cut down to the limit of the agent's pod. */
+  /**
+   * Counts the node's CPUs. The count from Node.js is only a fallback, because it is capped at the limit of the agent's pod.
+   */
   countCores(): number {
     const ranges = [...(this.#online.read() ?? "").matchAll(/(\d+)(?:-(\d+))?/g)];
     const count = ranges.reduce((sum, [, first, last = first]) => sum + Number(last) - Number(first) + 1, 0);

@@ -1,4 +1,4 @@
-/** What the kernel knows of the QEMU and the engine of one side: their time on processors, their waits, QEMU's limit and faults. */
+/** Kernel stats of one side's QEMU and engine: CPU time, run queue wait, and QEMU's CPU limit and page faults. */
 import { join } from "node:path";
 import { type SideStats } from "../api/node-stats.ts";
 import { parseSchedstat, type ThreadSchedule } from "../../lib/schedstat.ts";
@@ -9,7 +9,7 @@ import { KernelFile } from "./kernel-file.ts";
 
 export type ProcessFigures = Pick<SideStats, "vcpus" | "mainLoop" | "engine" | "limit" | "memory">;
 
-/** Places in what splitStat returns. */
+/** Indexes into the result of splitStat. */
 const MAJOR_FAULTS = 9;
 const START_TIME = 19;
 
@@ -49,7 +49,7 @@ class QemuProcess {
     this.#stat = new KernelFile(join(proc, `${pid}/stat`));
   }
 
-  /** Returns nothing of a QEMU that is gone, or of a later process that has got its id. */
+  /** Returns no stats if QEMU has exited or its PID has been reused. */
   read(): ProcessFigures {
     const stat = splitStat(this.#stat.read() ?? "");
     if (stat[START_TIME] !== this.#startTime) {
@@ -69,7 +69,7 @@ class QemuProcess {
     }
   }
 
-  /** A sum that lacks a thread would be lower than the one before, so it is left out. */
+  /** Undefined if a thread cannot be read, because a partial sum would be lower than the previous one. */
   #readVcpus(): SideStats["vcpus"] {
     const sum = { count: this.#vcpus.length, runMs: 0, waitMs: 0 };
     for (const file of this.#vcpus) {

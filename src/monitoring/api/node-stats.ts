@@ -1,32 +1,33 @@
 /**
- * What an agent answers to `GET /figures?guests=A,B`: the figures of every layer below these guests, as JSON.
+ * Node stats: an agent's JSON response to `GET /figures?guests=A,B`, which covers every layer below these guests.
  *
- * Nearly all are totals that only grow, so that any two answers make a window. A figure that cannot be read is absent and never zero.
- * Times are in milliseconds. Fields that are not listed are ignored, because agent and operator are upgraded one after the other.
+ * Nearly all values are monotonic totals, so any two responses define a window. A value that cannot be read is absent,
+ * never zero. Times are in milliseconds. Unknown fields are ignored, because agent and operator are upgraded
+ * separately.
  */
 import { z } from "zod";
 import { parseInput } from "../../api/checked-input.ts";
 import { counter, measure, struct, text } from "../../api/fields.ts";
 
-/** How often something happened, and how long that took together. */
+/** Event count and total duration. */
 const total = struct({ count: counter(), ms: measure() });
-/** Time on a processor, and time spent ready but without one. The second includes the wait for a used-up limit. */
+/** CPU time and run queue wait. The wait includes throttled time. */
 const schedule = struct({ runMs: measure(), waitMs: measure() });
 
 const sideFigures = struct({
   guest: text(63),
-  /** Changes whenever the totals begin anew, with another QEMU or another engine. */
+  /** Changes whenever the totals reset, with a new QEMU or engine. */
   instance: text(128),
   role: text(16),
   /** The engine's state within the role, such as protected or syncing. */
   state: text(64),
-  /** All virtual processors together. `count` is that of their threads: 1 where emulation runs them all in one. */
+  /** Sum over all vCPUs. `count` is the number of their threads: 1 under single-threaded emulation. */
   vcpus: schedule.extend({ count: counter() }).optional(),
   /** QEMU's main thread, which serves the guest's disks and network cards. */
   mainLoop: schedule.optional(),
   /** The engine's main thread. */
   engine: schedule.optional(),
-  /** The limit of QEMU's control group: how long it was used up, and how many processors it allows. Without a limit, 0 and absent. */
+  /** Throttled time and CPU limit of QEMU's cgroup. Without a limit they are 0 and absent. */
   limit: struct({ throttledMs: measure(), cores: measure().optional() }).optional(),
   /** On a primary, the requests of the guest; on a standby, the engine's writes and flushes to its copy. */
   disks: z
@@ -34,11 +35,12 @@ const sideFigures = struct({
     .max(64)
     .optional(),
   /**
-   * Counts once for each acknowledged checkpoint that had output: from the moment the shim held its first packet to the moment the
-   * engine begins to let the packets out. So it includes the wait for the checkpoint to begin, the pause from then on, the phase
-   * `acknowledge` (of which `ship` is a part), and every wait of either engine for a processor in that time. It does not include the
-   * time before QEMU wrote the packet, the writes to the tap, or output that left because the standby was lost. Under a shim of an
-   * older release it begins when the engine first saw the packet. It does not grow in HighAvailability.
+   * Output buffering delay. Counts once for each acknowledged checkpoint that had output: from when the shim buffered
+   * its first packet until the engine starts to release the packets. It includes the wait for the checkpoint to start,
+   * the pause, the phase `acknowledge` (which contains `ship`), and any CPU wait of either engine in that time. It
+   * excludes the time before QEMU wrote the packet, the writes to the tap, and output released because the standby was
+   * lost. With a shim of an older release it starts when the engine first saw the packet. It does not grow in
+   * HighAvailability.
    */
   hold: total.optional(),
   /** Packets that the guest has sent. */
@@ -55,7 +57,7 @@ const sideFigures = struct({
     .array(struct({ name: text(63), carriesData: z.boolean(), rttMs: measure().optional() }))
     .max(8)
     .optional(),
-  /** Faults of QEMU that the node served from its disks, and what the guest's balloon driver tells. */
+  /** QEMU's major page faults, and the stats from the guest's balloon driver. */
   memory: struct({
     majorFaultsCount: counter(),
     availableBytes: counter().optional(),
@@ -68,20 +70,20 @@ const nodeFigures = struct({
   /** The agent's monotonic clock. */
   atMs: measure(),
   coresCount: counter(),
-  /** For how long some task of the node has waited for the resource (/proc/pressure). */
+  /** Total time that some task of the node has stalled on the resource (/proc/pressure). */
   pressure: struct({ cpuMs: measure(), ioMs: measure(), memoryMs: measure() }).optional(),
-  /** The guests that run on the node, asked for or not. */
+  /** Number of guests running on the node, requested or not. */
   runningCount: counter(),
-  /** Whole copies that the node sends or receives now, and what its engines have sent for whole copies, of any guest. */
+  /** Full copies that the node is sending or receiving, and the total bytes sent for full copies of any guest. */
   resyncs: struct({ count: counter(), sentBytes: counter() }).optional(),
-  /** A guest that was asked for and has no engine on this node is left out. */
+  /** A requested guest without an engine on this node is omitted. */
   guests: z.array(sideFigures).max(1_024),
 });
 
 export type SideStats = z.output<typeof sideFigures>;
 export type NodeStats = z.output<typeof nodeFigures>;
 
-/** `subject` says where the answer comes from. Throws InputFailure with every mistake. */
+/** `subject` names the source of the response. Throws an InputFailure that lists all errors. */
 export function parseNodeFigures(value: unknown, subject: string): NodeStats {
   return parseInput(nodeFigures, value, subject);
 }

@@ -1,12 +1,13 @@
 /**
- * What the operator and a prober tell one another: `POST /round` over mutual TLS, JSON both ways, every few seconds.
+ * Protocol between the operator and a prober: `POST /round` over mutual TLS, JSON both ways, every few seconds.
  *
- * The request is the whole order, and replaces the one before. The answer has the samples since the last answer. A prober keeps
- * nothing else, and stops probing when no order comes. Samples have ages instead of times, so that clocks of two hosts never meet.
+ * The request is the complete assignment and replaces the previous one. The response has the samples since the last
+ * response. A prober has no other state, and stops probing when requests stop. Samples have ages instead of timestamps,
+ * so the clocks of two hosts are never compared.
  *
- * `twinrun prober --listen HOST:PORT --cert FILE --key FILE --ca FILE [--credentials DIR] [--log-level LEVEL]` is the program. It
- * answers only `twinrun://operator/`, and is `twinrun://prober/NAMESPACE` itself. The entries of a Secret are DIR/SECRET/username and
- * DIR/SECRET/password.
+ * The command is `twinrun prober --listen HOST:PORT --cert FILE --key FILE --ca FILE [--credentials DIR] [--log-level
+ * LEVEL]`. It accepts only `twinrun://operator/`, and its own identity is `twinrun://prober/NAMESPACE`. The entries of
+ * a Secret are DIR/SECRET/username and DIR/SECRET/password.
  */
 import { z } from "zod";
 import { parseInput } from "../../api/checked-input.ts";
@@ -16,7 +17,7 @@ import { probe } from "../../api/monitoring.ts";
 export const PROBER_PORT = 7800;
 /** Nothing listens on this port: the round trip to an address of `paths` is the time until it refuses a connection there. */
 export const PATH_PORT = 7801;
-/** The most probes that one prober is given. */
+/** Maximum number of probes per prober. */
 export const TARGETS_MAX = 1_024;
 
 const address = z.union([z.ipv4(), z.ipv6()], "an IP address");
@@ -24,11 +25,11 @@ const address = z.union([z.ipv4(), z.ipv6()], "an IP address");
 const probeOrder = struct({
   /** `id` is the operator's name for the target. A target keeps its connection while all its fields stay the same. */
   targets: z.array(struct({ id: text(400), address, probe })).max(TARGETS_MAX),
-  /** Addresses below guests, such as that of the prober on their node. A refused connection to one takes one round trip. */
+  /** Addresses next to the guests, such as that of the prober on their node. A refused connection takes one round trip. */
   paths: z.array(address).max(TARGETS_MAX),
 });
 
-/** The parts of a request; they add up to the whole. A part that did not happen is absent. */
+/** The phases of a request, which add up to its duration. A phase that did not occur is absent. */
 export const PROBE_PHASES = ["connect", "tls", "login", "processing", "transfer"] as const;
 export type ProbePhase = (typeof PROBE_PHASES)[number];
 
@@ -42,31 +43,31 @@ export const PROBE_FAILURES = [
   "NoCredentials",
 ] as const;
 
-/** A tenant can answer in a prober's place, and absurd times would spoil the export by OTLP that all tenants share. */
+/** A tenant can impersonate a prober, and absurd durations would corrupt the OTLP export that all tenants share. */
 const durationMs = measure().max(1e9, "a number from 0 to 1000000000");
 
 const probeSample = struct({
-  /** How long before the answer the request ended. */
+  /** Time from the end of the probe request to this response. */
   ageMs: durationMs,
-  /** How long the request took, or how long it was waited for. */
+  /** Duration of the request, or the time spent waiting for it. */
   ms: durationMs,
   phases: z.partialRecord(oneOf(PROBE_PHASES), durationMs),
-  /** How often the prober had to wait for the guest before it could go on. */
+  /** Number of times that the prober had to wait for the guest. */
   roundTripsCount: counter(),
-  /** Absent if the answer was right. The message has the remedy, and nothing that the guest said but a status or an error code. */
+  /** Absent on success. The message has the remedy, and no data from the guest except a status or an error code. */
   failure: struct({ code: oneOf(PROBE_FAILURES), message: text(256) }).optional(),
-  /** The request has hung for seconds and is still waited for, so `ms` is a lower bound. Its end gives another sample. */
+  /** The request has been pending for seconds, so `ms` is a lower bound. Its completion produces another sample. */
   isPending: z.boolean().optional(),
 });
 
-/** A prober keeps so many samples of a target, the newest. */
+/** Number of samples that a prober retains per target. */
 export const SAMPLES_MAX = 64;
 
 const probeResults = struct({
   targets: z.array(struct({ id: text(400), samples: z.array(probeSample).max(SAMPLES_MAX) })).max(TARGETS_MAX),
-  /** The round trips that were answered, in milliseconds. */
+  /** The completed round trips, in milliseconds. */
   paths: z.array(struct({ address, roundTripsMs: z.array(durationMs).max(SAMPLES_MAX) })).max(TARGETS_MAX),
-  /** How long the prober was ready but without a processor since the last answer, and how long ago that answer was. */
+  /** The prober's own run queue wait and CPU time since the last response, and the age of that response. */
   own: struct({ waitMs: measure(), runMs: measure(), sinceMs: measure() }).optional(),
 });
 
@@ -74,9 +75,10 @@ export type ProbeOrder = z.output<typeof probeOrder>;
 export type ProbeSample = z.output<typeof probeSample>;
 export type ProbeResults = z.output<typeof probeResults>;
 
-/** Throws InputFailure with every mistake. */
-export const parseProbeOrder = (value: unknown): ProbeOrder => parseInput(probeOrder, value, "the operator's order");
+/** Throws an InputFailure that lists all errors. */
+export const parseProbeOrder = (value: unknown): ProbeOrder =>
+  parseInput(probeOrder, value, "the operator's probe assignment");
 
-/** `subject` says where the answer comes from. Throws InputFailure with every mistake. */
+/** `subject` names the source of the response. Throws an InputFailure that lists all errors. */
 export const parseProbeResults = (value: unknown, subject: string): ProbeResults =>
   parseInput(probeResults, value, subject);

@@ -1,7 +1,8 @@
 /**
- * What the chart tells the operator about probers, as JSON in an environment variable. Without the variable nothing is probed.
+ * Prober settings, which the chart passes to the operator as JSON in an environment variable. Without it nothing is probed.
  *
- * It is no flag, because the image of an earlier release, which people run with this chart during an upgrade, refuses unknown flags.
+ * It is not a flag, because the image of an earlier release, which runs with this chart during an upgrade, rejects
+ * unknown flags.
  */
 import { z } from "zod";
 import { parseInput } from "../../api/checked-input.ts";
@@ -16,14 +17,14 @@ const proberSettings = struct({
   pullPolicy: oneOf(["Always", "IfNotPresent", "Never"]),
   pullSecrets: z.array(objectName()),
   resources: partOfPod,
-  /** That of the pod. OpenShift chooses the user itself. */
+  /** The pod-level security context. OpenShift chooses the user itself. */
   securityContext: partOfPod,
-  /** Where agents answer GET /figures. */
+  /** The port on which agents serve GET /figures. */
   agentPort: wholeNumber(1, 65_535),
 });
 
 export type ProberSettings = z.output<typeof proberSettings>;
 
-/** Throws InputFailure with every mistake. */
+/** Throws an InputFailure that lists all errors. */
 export const parseProberSettings = (value: unknown): ProberSettings =>
   parseInput(proberSettings, value, PROBING_VARIABLE);

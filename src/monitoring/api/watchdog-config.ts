@@ -20,12 +20,12 @@ const endpoint = (port: number) =>
 const URL_SAYS = "a URL that begins with http:// or https://";
 const url = z.string(URL_SAYS).regex(/^https?:\/\/[^\s/]+\S*$/, URL_SAYS);
 
-/** The URL itself is often the secret; it may stand in a file. */
+/** The URL itself is often a secret, so it can be read from a file. */
 const secretUrl = {
   url: url.optional().describe("The URL. Set either `url` or `urlPath`."),
   urlPath: path("a file with the URL").optional().describe("A file that contains the URL."),
   tokenPath: path("a file with a bearer token").optional().describe("A file that contains a bearer token."),
-  caPath: path("the certificate of the authority that signed the server's (PEM)")
+  caPath: path("the certificate of the CA that signed the server's (PEM)")
     .optional()
     .describe("The server's CA certificate file. Default: the public CAs."),
 };
@@ -44,7 +44,7 @@ const outside = object("an object with url or urlPath", {
     .default(60)
     .describe("The interval between pings."),
   failure: z
-    .string("what is added to the URL's path, such as /fail")
+    .string("a suffix for the URL's path, such as /fail")
     .regex(/^(\/[^\s?#]+)?$/, 'a path such as /fail, or ""')
     .default("/fail")
     .describe("Appended to the URL's path while notifications cannot be delivered. If empty, pings stop instead."),
@@ -56,13 +56,13 @@ const nodes = z.array(z.string(NODE).regex(/^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])
 /** The chart's schema is generated from this. Repeat each refinement in charts/twinrun/templates/validation.yaml. */
 export const watchdogConfig = object("an object", {
   listen: endpoint(7700).describe("Where agents and the operator report, over mutual TLS."),
-  stateDirectory: path("the directory for what is open")
+  stateDirectory: path("the directory for open incidents")
     .default("/var/lib/twinrun-watchdog")
     .describe("The directory that stores open incidents across restarts."),
   tls: object("an object with certPath, keyPath and caPath", {
     certPath: path("the watchdog's certificate (PEM)").describe("The certificate file (PEM)."),
     keyPath: path("the watchdog's private key (PEM)").describe("The private key file (PEM)."),
-    caPath: path("the authority's certificate (PEM)").describe("The CA certificate file (PEM)."),
+    caPath: path("the CA certificate (PEM)").describe("The CA certificate file (PEM)."),
   }).describe("The watchdog's credentials."),
   sites: z
     .record(z.string(), nodes, "sites with the nodes of each")
@@ -103,7 +103,7 @@ export const watchdogConfig = object("an object", {
 
 export type WatchdogConfig = z.output<typeof watchdogConfig>;
 
-/** Throws an InputFailure that names every mistake. */
+/** Throws an InputFailure that lists all errors. */
 export function parseWatchdogConfig(value: unknown, subject: string): WatchdogConfig {
   return parseInput(watchdogConfig, value, subject);
 }

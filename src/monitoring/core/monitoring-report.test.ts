@@ -20,12 +20,12 @@ test("a new leader repeats the status until it has findings of its own", () => {
   ]);
 });
 
-test("findings and condition go with the probes", () => {
+test("findings and condition are removed with the probes", () => {
   const without = buildShop({ monitoring: { probes: undefined, notify: { team: "payments" } } }).protectedVm;
   expect(reportMonitoring({ protectedVm: without, previous, ...previous })).toEqual({ verdicts: {}, status: {} });
 });
 
-test("where the installation probes nothing the condition says so, and old findings go", () => {
+test("with probing disabled the condition reports it, and old findings are removed", () => {
   expect(reportMonitoring({ protectedVm, previous, monitoring: "off" })).toEqual({
     verdicts: {
       ObjectiveMet: { status: "Unknown", reason: "NotMeasured", message: expect.stringContaining("probing.enabled") },

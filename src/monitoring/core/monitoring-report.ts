@@ -19,7 +19,7 @@ export function reportMonitoring(
   }
   const monitoring = observed.monitoring ?? observed.previous?.monitoring;
   if (monitoring === "off") {
-    const message = "this installation probes no guests: set the chart's value probing.enabled to true";
+    const message = "probing is disabled in this installation: set the chart value probing.enabled to true";
     return { verdicts: { ObjectiveMet: { status: "Unknown", reason: "NotMeasured", message } }, status: {} };
   }
   return {

@@ -1,4 +1,4 @@
-/** Makes the round of one guest from what its prober and its two nodes have answered. Only what was ordered for it is taken. */
+/** Builds one guest's round from the responses of its prober and its two nodes. Only its assigned targets are used. */
 import { type NodeStats } from "../../api/node-stats.ts";
 import { type ProbeOrder, type ProbeResults, type ProbeSample, SAMPLES_MAX } from "../../api/prober-protocol.ts";
 import { isSameJson, readObjects, readPath } from "../../../lib/json-merge.ts";
@@ -7,12 +7,12 @@ import { type ProbedGuest, type ProbedSide } from "./probed-guest.ts";
 import { nameProbeTarget, nameServiceTarget, type Vantage } from "./round-plan.ts";
 import { listServices, type ServiceAddress } from "./service-address.ts";
 
-/** What a prober has answered, and when the answer came; or why there is none. */
+/** A prober's response and its arrival time, or the error. */
 export type ProberAnswer = { readonly atMs: number } & (
   { readonly results: ProbeResults } | { readonly error: string }
 );
 
-/** What is compared from round to round. */
+/** The settings that are compared between rounds. */
 export type RoundSetting = {
   readonly spec: unknown;
   readonly primary: string | undefined;
@@ -30,13 +30,15 @@ export type GuestAnswers = {
   readonly changes: readonly string[];
 };
 
-/** The limit of `trouble` in the status. */
+/** Maximum length of a problem message in the status. */
 const TROUBLE_LENGTH_MAX = 512;
 
 const cutTrouble = (text: string): string =>
   text.length <= TROUBLE_LENGTH_MAX ? text : `${text.slice(0, TROUBLE_LENGTH_MAX - 3).toWellFormed()}...`;
 
-/** Cuts a prober's unchecked answer down to what was ordered, so that checking it costs no more than the order can need. */
+/**
+ * Reduces a prober's unvalidated response to the assigned targets, so that the assignment bounds the cost of validation.
+ */
 export function keepOrdered(answer: unknown, order: ProbeOrder): unknown {
   const keep = (list: string, [key, figures]: readonly [string, string], ordered: readonly string[]): unknown => {
     const given = new Map(readObjects(answer, list).map((entry) => [entry[key], entry[figures]]));
@@ -82,8 +84,8 @@ function encodeProbed({ guest, vantage, answer, findService }: GuestAnswers): Mo
   }
   if ("error" in answer) {
     const { node, name } = vantage.prober;
-    const remedy = `a NetworkPolicy of the namespace has to let Twinrun's operator reach pod ${name}`;
-    return { trouble: cutTrouble(`the prober on ${node} does not answer; ${remedy}: ${answer.error}`) };
+    const remedy = `a NetworkPolicy of the namespace must allow Twinrun's operator to reach pod ${name}`;
+    return { trouble: cutTrouble(`the prober on ${node} does not respond; ${remedy}: ${answer.error}`) };
   }
   const { targets, paths, own } = answer.results;
   const find = (id: string): readonly ProbeSample[] => targets.find((target) => target.id === id)?.samples ?? [];
@@ -114,7 +116,7 @@ function encodeMeasured(
   return side && { node: { ...node, node: probed.node }, side, volumes: Object.fromEntries(volumes) };
 }
 
-/** What has changed and cannot be seen in the figures. That the prober changes with a takeover is no news of its own. */
+/** Lists changes that the stats do not show. A change of prober caused by a takeover is not listed separately. */
 export function listRoundChanges(before: RoundSetting | undefined, now: RoundSetting): readonly string[] {
   if (before === undefined) {
     return [];
@@ -124,7 +126,7 @@ export function listRoundChanges(before: RoundSetting | undefined, now: RoundSet
     before.primary === now.primary && before.from !== undefined && from !== undefined && before.from !== from;
   return [
     ...(isSameJson(before.spec, now.spec) ? [] : ["the spec was edited"]),
-    ...(hasMoved ? [`the probes began to come from ${from}`] : []),
+    ...(hasMoved ? [`probing moved to ${from}`] : []),
   ];
 }
 
@@ -136,7 +138,7 @@ export const listDependencies = ({ spec }: ProbedGuest): readonly string[] =>
 export function sortDependenciesFirst(guests: readonly ProbedGuest[]): readonly ProbedGuest[] {
   const waiting = new Map(guests.map((guest) => [guest.name, guest]));
   const sorted: ProbedGuest[] = [];
-  // A stack of its own, because a tenant decides how long a chain of dependencies is.
+  // An explicit stack, because a tenant controls the length of a dependency chain.
   const stack = guests.map(({ name }): string | ProbedGuest => name).reverse();
   for (let next = stack.pop(); next !== undefined; next = stack.pop()) {
     if (typeof next !== "string") {

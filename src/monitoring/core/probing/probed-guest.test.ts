@@ -11,7 +11,7 @@ test.each<[string, ShopWish, string | undefined]>([
   ["no instance has one after a takeover", { primary: "node-b", interfaces: {} }, "192.0.2.10"],
   ["the instance that took over shows its pod's", { primary: "node-b", interfaces: { "node-b": other } }, "192.0.2.10"],
   [
-    "the guest agent tells another one after a takeover",
+    "the guest agent reports another one after a takeover",
     { primary: "node-b", interfaces: { "node-b": { ...other, infoSource: "domain, guest-agent" } } },
     "192.0.2.11",
   ],
@@ -26,7 +26,7 @@ test.each<[string, ShopWish, string | undefined]>([
   expect(viewShop(wish, known).target?.address).toBe(address);
 });
 
-test("addresses that no guest can have are passed over", () => {
+test("addresses that no guest can have are ignored", () => {
   const none = [
     "127.0.0.1",
     "169.254.0.9",

@@ -1,4 +1,4 @@
-/** A guest with probes as monitoring sees it: where it runs, on which network, and at which address. */
+/** Monitoring view of a guest with probes: its nodes, network and address. */
 import { isTrue } from "../../../api/conditions.ts";
 import { type GuestPair } from "../../../api/guest-pair.ts";
 import { type MonitoringSpec } from "../../../api/monitoring.ts";
@@ -19,7 +19,7 @@ export type ProbeTarget = NonNullable<MonitoringStatus["target"]>;
 
 export type ProbedSide = {
   readonly node: string;
-  /** The names of the side's claims by the names of its volumes. */
+  /** The side's claim names by volume name. */
   readonly claims: Readonly<Record<string, string>>;
 };
 
@@ -38,7 +38,7 @@ export type ProbedGuest = {
   readonly guest: string;
   readonly mode: ProtectedVm["spec"]["mode"];
   readonly spec: MonitoringSpec;
-  /** The nodes that are to have a prober for this guest. */
+  /** The nodes that need a prober for this guest. */
   readonly nodes: readonly string[];
   /** Undefined while the guest has no instance. */
   readonly network: ProbedNetwork | undefined;
@@ -48,7 +48,7 @@ export type ProbedGuest = {
   readonly isInSync: boolean;
   /** The last known address; it is kept also while the guest is not probed. */
   readonly target: ProbeTarget | undefined;
-  /** Why the guest is not probed now, with the remedy. */
+  /** The reason that the guest is not being probed, with the remedy. */
   readonly trouble: string | undefined;
 };
 
@@ -84,7 +84,7 @@ export function viewProbedGuest(facts: ProbedFacts): ProbedGuest {
   };
 }
 
-/** How probers reach the guest, by its instances; the one that runs it is believed first. */
+/** Derives network and address from the guest's VMIs. The primary's VMI takes precedence. */
 function viewReach(
   facts: ProbedFacts,
   primary: Side | undefined,
@@ -136,7 +136,7 @@ type Instances = { readonly running: Vmi | undefined; readonly instances: readon
 function findTarget(facts: ProbedFacts, given: Json, { running, instances }: Instances): ProbeTarget | undefined {
   const network = readText(given, "name") ?? "";
   const reported = findInterface(running, network)?.ipAddress;
-  // An address on the pod network is the pod's, and goes to a stranger's pod when that one is gone.
+  // An address on the pod network belongs to the pod, and is reused by an unrelated pod after its deletion.
   if (given["multus"] === undefined) {
     return reported === undefined ? undefined : { network, address: reported };
   }
@@ -150,7 +150,9 @@ function findTarget(facts: ProbedFacts, given: Json, { running, instances }: Ins
 const findInterface = (vmi: Vmi | undefined, network: string): VmiInterface | undefined =>
   vmi?.status?.interfaces?.find(({ name }) => name === network);
 
-/** A guest that came with its memory keeps its address. Unless its guest agent tells, the instance shows that of its own pod. */
+/**
+ * A guest that moved with its memory keeps its address. Without a guest agent, the VMI reports its own pod's address instead.
+ */
 const hasForeignAddress = ({ spec }: ProbedVm, vmi: Vmi | undefined, network: string): boolean =>
   spec.mode === "FaultTolerant" &&
   vmi?.metadata.annotations?.[vmiAnnotations.startedAs] === "standby" &&
@@ -162,13 +164,13 @@ function explainRest(protectedVm: ProbedVm, primary: Side | undefined): string |
     return "the ProtectedVM is being deleted";
   }
   if (isRecoveryTest(protectedVm)) {
-    return "the guest of a recovery test is cut off from the network, and is not probed";
+    return "the VM of a recovery test is isolated from the network, and is not probed";
   }
   const isOff = conditions.some(({ type, reason }) => type === "Ready" && ["NotRunning", "Creating"].includes(reason));
   if (primary?.vmi === undefined || isOff) {
-    return "the guest does not run; condition Ready says why";
+    return "the VM is not running; see condition Ready";
   }
-  return guestState === undefined ? undefined : `the guest is ${guestState.toLowerCase()}`;
+  return guestState === undefined ? undefined : `the VM is ${guestState.toLowerCase()}`;
 }
 
 function explainTarget(
@@ -179,10 +181,10 @@ function explainTarget(
   const wanted = spec.monitoring?.network?.name;
   if (network === undefined) {
     return wanted === undefined
-      ? "the guest has no network"
-      : `the guest has no network ${wanted}: put the name of one of its networks into spec.monitoring.network.name`;
+      ? "the VM has no network"
+      : `the VM has no network ${wanted}: set spec.monitoring.network.name to one of its networks`;
   }
   return target === undefined
-    ? `KubeVirt reports no address of the guest on network ${readText(network, "name") ?? ""}: run qemu-guest-agent in the guest`
+    ? `KubeVirt reports no address of the VM on network ${readText(network, "name") ?? ""}: run qemu-guest-agent in the guest`
     : undefined;
 }

@@ -1,14 +1,14 @@
-/** Which prober pods of a namespace are made and removed now, and which can be given orders. */
+/** Reconciliation plan for the prober pods of a namespace: which to create, which to delete, and which are usable. */
 import { isTrue } from "../../../api/conditions.ts";
 import { type ClusterNode, isGoing } from "../../../cluster/core/objects/cluster-objects.ts";
 import { PROBER_PREFIX, type ProberPod, type WantedProber } from "./prober-pod.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
-/** The tries to make one pod that have followed one another closely. */
+/** Recent consecutive attempts to create one pod. */
 export type ProberTries = {
   readonly count: number;
   readonly atMs: number;
-  /** Why the last try failed, in the words of the API server. */
+  /** The API server's error for the last attempt. */
   readonly refusal?: string | undefined;
 };
 
@@ -34,12 +34,12 @@ export function countTry(before: ProberTries | undefined, nowMs: number): Prober
   return { count: isRecent ? before.count + 1 : 1, atMs: nowMs };
 }
 
-/** The pause doubles, so whatever refuses, ends or deletes the pod starts no loop. */
+/** Exponential backoff prevents a hot loop when something rejects, terminates or deletes the pod. */
 const isTimeToTry = (tries: ProberTries | undefined, nowMs: number): boolean =>
   tries === undefined ||
   elapsedSince(tries.atMs, nowMs) >= Math.min(PAUSE_MIN_MS * 2 ** (tries.count - 1), PAUSE_MAX_MS);
 
-/** A pod that has failed stays until the next try, so that its error can be read. A tenant's pod of another name is left alone. */
+/** A failed pod stays until the next attempt, so that its error can be read. A tenant's pod of another name is left alone. */
 export function planProbers({ wanted, pods, tries, findNode, nowMs }: ProberFacts): ProberPlan {
   const isDue = ({ name, node }: WantedProber): boolean =>
     explainNode(findNode(node)) === undefined && isTimeToTry(tries.get(name), nowMs);
@@ -53,7 +53,7 @@ export function planProbers({ wanted, pods, tries, findNode, nowMs }: ProberFact
   };
 }
 
-/** A pod that is made on a cordoned node would undo its drain. */
+/** Creating a pod on a cordoned node would undo its drain. */
 function explainNode(node: ClusterNode | undefined): string | undefined {
   if (!isTrue(node?.status?.conditions, "Ready")) {
     return "is not ready";
@@ -65,7 +65,7 @@ export type ProberState = Pick<WantedProber, "namespace" | "name" | "node" | "at
   (
     | {
         readonly tag: "ready";
-        /** Where the operator reaches the prober. */
+        /** The address at which the operator reaches the prober. */
         readonly host: string;
         /** Its address in the guests' network. */
         readonly address: string | undefined;
@@ -87,15 +87,15 @@ export function listProberStates(facts: ProberFacts): readonly ProberState[] {
 
 const sayLook = ({ namespace, name }: WantedProber): string => `see kubectl describe pod ${name} -n ${namespace}`;
 
-/** Why the network of a pod cannot be set up stands only in its events, which the operator may not read. */
+/** Network setup errors appear only in the pod's events, which the operator has no permission to read. */
 function sayStarting(wanted: WantedProber): string {
   const { node, attachment } = wanted;
   const check =
     attachment === undefined ? "" : `check that attachment ${attachment} exists and has a free address, and `;
-  return `the prober on ${node} is not ready yet; if that lasts, ${check}${sayLook(wanted)}`;
+  return `the prober on ${node} is not ready yet; if this persists, ${check}${sayLook(wanted)}`;
 }
 
-/** The remedy comes before the words of others, which may be cut off. */
+/** The remedy precedes the external error text, because the message may be truncated. */
 function explainAbsence({ name, node }: WantedProber, { tries, findNode }: ProberFacts): string {
   const ofNode = explainNode(findNode(node));
   if (ofNode !== undefined) {
@@ -103,8 +103,8 @@ function explainAbsence({ name, node }: WantedProber, { tries, findNode }: Probe
   }
   const refusal = tries.get(name)?.refusal;
   return refusal === undefined
-    ? `the prober on ${node} is being made`
-    : `the prober on ${node} cannot be made; let the quota and the policies of the namespace admit it: ${refusal}`;
+    ? `the prober on ${node} is being created`
+    : `the prober on ${node} cannot be created; check that the namespace's quota and policies admit it: ${refusal}`;
 }
 
 const sayReplaced = (node: string, ofNode: string | undefined): string =>
@@ -116,7 +116,9 @@ function explainPod(wanted: WantedProber, pod: ProberPod, { findNode }: ProberFa
     return sayReplaced(node, explainNode(findNode(node)));
   }
   if (pod.host === undefined) {
-    return pod.error === undefined ? undefined : `the prober on ${node} does not run; ${sayLook(wanted)}: ${pod.error}`;
+    return pod.error === undefined
+      ? undefined
+      : `the prober on ${node} is not running; ${sayLook(wanted)}: ${pod.error}`;
   }
   return attachment !== undefined && pod.addresses !== undefined && pod.addresses[attachment] === undefined
     ? `the prober gets no address in network ${attachment}: put a NetworkAttachmentDefinition of the same network ` +

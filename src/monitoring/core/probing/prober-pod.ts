@@ -1,9 +1,10 @@
 /**
- * The pods of probers: one for each namespace, network and node that has a side of a guest with probes.
+ * Prober pods: one for each namespace, network and node that has a side of a guest with probes.
  *
- * They are in the tenant's namespace, so a probe reaches nothing that the tenant could not reach, and credentials are mounted where
- * they are. A pod belongs to the namespace's Secret with the probers' certificate, and the Secret to the ProtectedVMs: so all of it
- * goes with the last of them, and `kubectl drain` finds a controller. The chart's policy prober-pods.yaml refuses any other shape.
+ * They run in the tenant's namespace, so a probe reaches only what the tenant can reach, and credentials stay in their
+ * namespace. The pods are owned by the Secret with the probers' certificate, and the Secret by the ProtectedVMs. So
+ * everything is garbage collected with the last of them, and `kubectl drain` finds a controller. The chart's policy
+ * prober-pods.yaml rejects other specs.
  */
 import { type ObjectMeta, type OwnerReference } from "../../../api/object-meta.ts";
 import { CONTAINER_SECURITY } from "../../../cluster/core/objects/security-contexts.ts";
@@ -17,19 +18,19 @@ import { type ProbedGuest } from "./probed-guest.ts";
 export const PROBER_SECRET = "twinrun-prober-tls";
 export const PROBER_PREFIX = "twinrun-prober-";
 export const PROBER_LABELS = { "app.kubernetes.io/name": "twinrun", "app.kubernetes.io/component": "prober" };
-/** A hash of all that a running pod cannot change. */
+/** Hash of the pod's immutable fields. */
 export const RECIPE_ANNOTATION = "twinrun.dev/recipe";
 
-/** What is kept of a pod with the labels of a prober. A tenant can write all of it. */
+/** Cached fields of a pod with prober labels. A tenant can write all of them. */
 export type ProberPod = {
   readonly metadata: ObjectMeta;
   readonly recipe: string | undefined;
   readonly hasEnded: boolean;
   /** The address on the pod network, while the pod is ready. */
   readonly host: string | undefined;
-  /** The pod's address by NAMESPACE/NAME of each attachment in which it has one; undefined if Multus tells nothing. */
+  /** The pod's address by NAMESPACE/NAME of each attachment in which it has one; undefined if Multus reports nothing. */
   readonly addresses: Readonly<Record<string, string>> | undefined;
-  /** Why the pod does not run, in the words of the kubelet. */
+  /** The kubelet's reason that the pod is not running. */
   readonly error: string | undefined;
 };
 
@@ -38,7 +39,7 @@ export type WantedProber = {
   readonly name: string;
   readonly node: string;
   readonly attachment: string | undefined;
-  /** Those of all guests in the network, so that any of its probers can take over any of them. */
+  /** The Secrets of all guests in the network, so that any of its probers can take over any of them. */
   readonly secrets: readonly string[];
   readonly tolerations: readonly Json[];
   readonly recipe: string;
@@ -66,10 +67,10 @@ export function listWantedProbers(guests: readonly ProbedGuest[], settings: Prob
 const listCredentials = ({ spec }: ProbedGuest): readonly string[] =>
   (spec.probes ?? []).flatMap(({ postgres, redis }) => (postgres ?? redis)?.credentialsSecretRef?.name ?? []);
 
-/** Any one owner keeps the Secret, and the operator names others when these go. */
+/** One owner is enough to retain the Secret, and the operator adds others when these are deleted. */
 const OWNERS_MAX = 8;
 
-/** The owners of the Secret of a namespace, whose guests are given. */
+/** Lists the owners of a namespace's Secret, given the guests of that namespace. */
 export const listSecretOwners = (guests: readonly ProbedGuest[]): readonly OwnerReference[] =>
   guests
     .filter(({ nodes }) => nodes.length > 0)
@@ -88,7 +89,7 @@ export function encodeProberPod(wanted: WantedProber, settings: ProberSettings, 
     metadata: {
       namespace,
       name,
-      // The proxy of a service mesh would answer connections in the guest's place.
+      // A service mesh proxy would accept connections instead of the guest.
       labels: { ...PROBER_LABELS, "sidecar.istio.io/inject": "false", "istio.io/dataplane-mode": "none" },
       annotations: {
         [RECIPE_ANNOTATION]: recipe,

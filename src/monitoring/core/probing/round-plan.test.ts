@@ -36,7 +36,7 @@ test("a guest on the pod network is probed from that network, and its path leads
   expect([...vantages.values()]).toEqual([{ prober: probers[2], path: "198.51.100.1" }]);
 });
 
-test("no prober is given more than it takes", () => {
+test("no prober is assigned more targets than its limit", () => {
   const probes = Array.from({ length: 8 }, (_none, index) => ({ name: `p${index}`, port: 80 }));
   const one = viewShop({ monitoring: { probes } });
   const guests = Array.from({ length: 257 }, (_none, index) => ({ ...one, uid: `uid-${index}` }));
@@ -45,7 +45,7 @@ test("no prober is given more than it takes", () => {
   expect([...vantages.values()].filter((each) => "trouble" in each)).toEqual([{ trouble: textWith("1024") }]);
 });
 
-test("of an answer only what was ordered is read", () => {
+test("only the assigned targets of a response are read", () => {
   const order = {
     targets: [{ id: "own", address: "192.0.2.10", probe: { name: "a", port: 80, reconnect: false } }],
     paths: [],

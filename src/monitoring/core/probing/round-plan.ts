@@ -1,4 +1,4 @@
-/** Who is asked what in one round: an order for each prober, and the guests whose figures each node is asked for. */
+/** Plan of one round: an assignment for each prober, and the guests whose stats are requested from each node. */
 import { type ProbeSpec } from "../../../api/monitoring.ts";
 import { type ProbeOrder, TARGETS_MAX } from "../../api/prober-protocol.ts";
 import { type ClusterNode } from "../../../cluster/core/objects/cluster-objects.ts";
@@ -11,23 +11,25 @@ export type ReadyProber = Extract<ProberState, { tag: "ready" }>;
 export type NamespaceFacts = {
   readonly guests: readonly ProbedGuest[];
   readonly probers: readonly ProberState[];
-  /** Whether the prober failed to answer in the round before. */
+  /** True if the prober did not respond in the previous round. */
   readonly isSilent: (prober: ReadyProber) => boolean;
   readonly findService: (name: string) => ServiceAddress;
   readonly findNode: (name: string) => ClusterNode | undefined;
 };
 
-/** Where a guest is probed from, or why it is not. */
+/** The prober that probes a guest, or the reason that there is none. */
 export type Vantage =
   { readonly prober: ReadyProber; readonly path: string | undefined } | { readonly trouble: string };
 
 export type ProbingPlan = {
-  /** Every ready prober has one: an empty order ends its earlier probes, and shows when a silent prober is back. */
+  /**
+   * Every ready prober has one: an empty assignment stops its earlier probes, and detects that an unresponsive prober is back.
+   */
   readonly orders: ReadonlyMap<ReadyProber, ProbeOrder>;
   readonly vantages: ReadonlyMap<ProbedGuest, Vantage>;
 };
 
-/** The uid keeps the samples of a deleted guest from one that has got its name. */
+/** The uid separates the samples of a deleted guest from those of a new one with the same name. */
 export const nameProbeTarget = ({ uid }: ProbedGuest, name: string): string => `${uid}/probe/${name}`;
 /** Guests that depend on one Service share its probe. */
 export const nameServiceTarget = (service: string): string => `service/${service}`;
@@ -38,7 +40,7 @@ export const findNodeAddress = (node: ClusterNode | undefined): string | undefin
 type Target = ProbeOrder["targets"][number];
 type Draft = { readonly targets: Map<string, Target>; readonly paths: Set<string> };
 
-/** Plans for one namespace, so no order holds anything of another. */
+/** Plans for one namespace, so no assignment contains data of another. */
 export function planProbing(facts: NamespaceFacts): ProbingPlan {
   const ready = facts.probers.filter((prober) => prober.tag === "ready");
   const drafts = new Map(
@@ -52,7 +54,7 @@ export function planProbing(facts: NamespaceFacts): ProbingPlan {
   return { orders: new Map(orders), vantages };
 }
 
-/** Adds the guest's targets to the draft of the best prober that has room for them. */
+/** Adds the guest's targets to the draft of the best prober that has capacity for them. */
 function assignGuest(guest: ProbedGuest, facts: NamespaceFacts, drafts: ReadonlyMap<ReadyProber, Draft>): Vantage {
   if (guest.trouble !== undefined) {
     return { trouble: guest.trouble };
@@ -70,11 +72,11 @@ function assignGuest(guest: ProbedGuest, facts: NamespaceFacts, drafts: Readonly
       return { prober, path };
     }
   }
-  const full = `the probers of this network have ${TARGETS_MAX} probes each: remove probes, or move guests to another namespace`;
+  const full = `the probers of this network have ${TARGETS_MAX} probes each: remove probes, or move VMs to another namespace`;
   return { trouble: probers.find((each) => each.tag === "unusable")?.trouble ?? full };
 }
 
-/** The standby's prober comes first. That on the guest's own node sees no network between them, and shares the node's troubles. */
+/** Prefers the standby's prober. The one on the guest's own node bypasses the network and shares the node's problems. */
 function rankProbers(guest: ProbedGuest, { probers, isSilent }: NamespaceFacts): readonly ProberState[] {
   const rank = (prober: ProberState): number => {
     const place = prober.node === guest.primary?.node ? 2 : Number(!guest.nodes.includes(prober.node));

@@ -1,4 +1,7 @@
-/** Where a Service of `dependsOn` is probed. Only its cluster IP counts, which the API server gives out and no tenant can aim. */
+/**
+ * Probe address of a Service in `dependsOn`. Only its cluster IP is used, which the API server allocates and no tenant
+ * controls.
+ */
 import { type Json, readObjects, readText } from "../../../lib/json-merge.ts";
 import { type ProbedGuest } from "./probed-guest.ts";
 
@@ -10,7 +13,7 @@ export const listServices = ({ spec }: ProbedGuest): readonly string[] =>
 /** `spec` is that of the Service; undefined if there is none. */
 export function findServiceAddress(name: string, spec: Json | undefined): ServiceAddress {
   if (spec === undefined) {
-    return { trouble: `there is no Service ${name} in the namespace: make it, or correct spec.monitoring.dependsOn` };
+    return { trouble: `there is no Service ${name} in the namespace: create it, or correct spec.monitoring.dependsOn` };
   }
   const address = readText(spec, "clusterIP") ?? "";
   if (address === "" || address === "None") {
@@ -19,5 +22,5 @@ export function findServiceAddress(name: string, spec: Json | undefined): Servic
     };
   }
   const port = readObjects(spec, "ports").find(({ protocol = "TCP" }) => protocol === "TCP")?.["port"];
-  return typeof port === "number" ? { address, port } : { trouble: `Service ${name} has no TCP port: give it one` };
+  return typeof port === "number" ? { address, port } : { trouble: `Service ${name} has no TCP port: add one` };
 }

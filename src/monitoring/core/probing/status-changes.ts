@@ -1,21 +1,23 @@
-/** What of a guest's findings is told: which are worth a write of the status, and the events. */
+/** Rate limit for writing a guest's findings to its status, and the events for them. */
 import { type MonitoringStatus } from "../../../api/monitoring-status.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
 import { type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { type MonitorEffect } from "../slowdown/guest-monitor.ts";
 
 const NEWS_INTERVAL_MS = 10_000;
-/** Figures that wander are told less often than states, or a thousand guests on busy nodes would write without end. */
+/**
+ * Fluctuating values are written less often than states, or a thousand guests on busy nodes would cause constant writes.
+ */
 const MOVED_INTERVAL_MS = 60_000;
 /** Usage and small changes are written this often, which bounds what a change of leader loses. */
 const QUIET_INTERVAL_MS = 600_000;
 
-/** Whether `next` is to replace `told` in the status. */
+/** Returns true if `next` should replace `told` in the status. */
 export function isWorthTelling(told: MonitoringStatus | undefined, next: MonitoringStatus): boolean {
   if (told === undefined) {
     return true;
   }
-  // The clock of the leader before may have been ahead.
+  // The previous leader's clock may have been ahead.
   const ageMs = Math.abs(Date.parse(next.at) - Date.parse(told.at));
   if (!isSameJson(keepWords(told), keepWords(next))) {
     return ageMs >= NEWS_INTERVAL_MS;
@@ -42,7 +44,7 @@ const keepWords = ({ probes, dependencies, slowdown, target }: MonitoringStatus)
   ],
 });
 
-/** The two have the same probes and dependencies. */
+/** Both statuses must have the same probes and dependencies. */
 function hasMovedClearly(told: MonitoringStatus, next: MonitoringStatus): boolean {
   const listMs = ({ probes, dependencies = [] }: MonitoringStatus): readonly number[] =>
     [...probes, ...dependencies].map(({ latencyMs = 0 }) => latencyMs);

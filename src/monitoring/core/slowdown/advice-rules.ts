@@ -1,4 +1,4 @@
-/** The rules of advice.ts. Each says what it has seen, what to change, and what that costs protection. */
+/** Advice rules for advice.ts. Each reports its evidence, the change to make, and the impact on protection. */
 import { type MonitoringSpec, probeKindOf, type ProbeSpec } from "../../../api/monitoring.ts";
 import { type Layer, type MonitoringStatus, type UsageDay } from "../../../api/monitoring-status.ts";
 import { round } from "../../../lib/round.ts";
@@ -8,15 +8,15 @@ export type AdvisedGuest = {
   readonly namespace: string;
   readonly name: string;
   readonly mode: "FaultTolerant" | "HighAvailability";
-  /** The VirtualMachine that is protected; undefined for a guest that is made from a template. */
+  /** The VirtualMachine that is protected; undefined for a guest that is created from a template. */
   readonly machine: string | undefined;
   readonly spec: MonitoringSpec;
   readonly status: MonitoringStatus | undefined;
   readonly primary: string | undefined;
   readonly standby: string | undefined;
-  /** When the guest came to the node that runs it; undefined if it is not known to have run elsewhere. */
+  /** Time at which the guest moved to its current node; undefined if it is not known to have run elsewhere. */
   readonly movedAtMs: number | undefined;
-  /** The median time for which output is held, in milliseconds. */
+  /** Median output buffering delay, in milliseconds. */
   readonly holdMs: number | undefined;
 };
 
@@ -24,16 +24,16 @@ export type AdviceStep = {
   readonly code: "HigherLimit" | "AnotherNode" | "MoreVcpus" | "KeptConnections" | "HighAvailability" | "FewerVcpus";
   readonly says: string;
   readonly evidence: string;
-  /** What the step costs protection. */
+  /** The step's impact on protection. */
   readonly cost: string;
-  /** How the step is taken, with the field to change. */
+  /** Instructions, with the field to change. */
   readonly how: string;
   readonly command?: string | undefined;
 };
 
 type Evidence = {
   readonly guest: AdvisedGuest;
-  /** Every day at the guest's present size, the latest first; also today, and days that were hardly measured. */
+  /** Every day at the guest's current size, the latest first, including today and days with few measurements. */
   readonly all: readonly UsageDay[];
   /** The last two weeks of measured days. */
   readonly recent: readonly UsageDay[];
@@ -41,9 +41,9 @@ type Evidence = {
 
 const SLOWDOWNS_MIN = 3;
 const THROTTLED_SHARE_MAX = 0.05;
-/** Processors that are busier than this make requests wait, so no step may lead there. */
+/** Requests queue on CPUs that are busier than this, so no step may exceed it. */
 const BUSY_SHARE_MAX = 0.8;
-/** The closing of a month may run at any hour. */
+/** Month-end processing may run at any hour. */
 const MONTH_END_MINUTES_MIN = 20 * 60;
 const DAY_MS = 86_400_000;
 
@@ -55,25 +55,25 @@ const countSlowdowns = (days: readonly UsageDay[], cause: Layer): number =>
 
 const findPeak = (days: readonly UsageDay[]): number => Math.max(0, ...days.map((day) => day.busiestHourVcpus));
 const vcpusOf = ([latest]: readonly UsageDay[]): number => latest?.vcpusCount ?? 1;
-/** A step is a quarter of the processors, and at least one. */
+/** A step is a quarter of the vCPUs, and at least one. */
 const stepOf = (vcpusCount: number): number => Math.max(1, Math.floor(vcpusCount / 4));
 const sayVcpus = (count: number): string => `${count} ${count === 1 ? "vCPU" : "vCPUs"}`;
 
 /** The sentence about the busiest hour of `days`. */
 export const sayPeak = (days: readonly UsageDay[]): string =>
-  `In the busiest hour of ${days.length} days it wanted ${round(findPeak(days))} of its ${sayVcpus(vcpusOf(days))} (p99).`;
+  `In the busiest hour of ${days.length} days it needed ${round(findPeak(days))} of its ${sayVcpus(vcpusOf(days))} (p99).`;
 
 /** `field` is below `domain` in the spec of the guest. */
 const sayChange = ({ machine }: AdvisedGuest, field: string, value: string): string =>
   machine === undefined
-    ? `Shut the guest down from inside, set spec.virtualMachineTemplate.spec.template.spec.domain.${field} to ${value}, and start it again.`
-    : `End the protection, set spec.template.spec.domain.${field} of VirtualMachine ${machine} to ${value}, restart it, and protect it again.`;
+    ? `Shut the VM down from inside, set spec.virtualMachineTemplate.spec.template.spec.domain.${field} to ${value}, and start it again.`
+    : `Remove the protection, set spec.template.spec.domain.${field} of VirtualMachine ${machine} to ${value}, restart it, and protect it again.`;
 
 /** The rest of `cpu`, such as the model, has to stay. Sockets and threads multiply the cores. */
 const sayCores = (guest: AdvisedGuest, count: number): string =>
   sayChange(guest, "cpu.cores", `${count} (with one socket and one thread)`);
 
-const RESTART_COST = "The guest is restarted once, and is unprotected until its standby is in sync again.";
+const RESTART_COST = "The VM is restarted once, and is unprotected until its standby is in sync again.";
 
 function adviseHigherLimit({ guest, recent }: Evidence): AdviceStep | undefined {
   const busySeconds = sumDays(recent, (day) => day.busySeconds);
@@ -82,20 +82,20 @@ function adviseHigherLimit({ guest, recent }: Evidence): AdviceStep | undefined 
   if (share <= THROTTLED_SHARE_MAX || limitCores === undefined) {
     return undefined;
   }
-  // A quarter more, rounded up to half a processor.
+  // A quarter more, rounded up to half a CPU.
   const cores = Math.ceil(limitCores * 1.25 * 2) / 2;
   return {
     code: "HigherLimit",
-    says: `Raise the processor limit of ${guest.name} from ${round(limitCores)} to ${cores}.`,
-    evidence: `In ${recent.length} days it waited for its own limit for ${round(share * 100)} % of its busy time; more than 5 % is too much.`,
-    cost: `${RESTART_COST} A guest that gets more done changes more memory, so its checkpoints may grow.`,
+    says: `Raise the CPU limit of ${guest.name} from ${round(limitCores)} to ${cores}.`,
+    evidence: `In ${recent.length} days it was throttled for ${round(share * 100)} % of its busy time; more than 5 % is too much.`,
+    cost: `${RESTART_COST} A VM that does more work changes more memory, so its checkpoints may grow.`,
     how: sayChange(guest, "resources.limits.cpu", String(cores)),
   };
 }
 
 function adviseAnotherNode({ guest, recent }: Evidence): AdviceStep | undefined {
   const { name, namespace, primary, standby, movedAtMs } = guest;
-  // Slowdowns on the node that the guest has left say nothing against this one.
+  // Slowdowns on the guest's previous node are no evidence against this one.
   const here = recent.filter(({ day }) => movedAtMs === undefined || day > usageDayOf(movedAtMs));
   // Engine does not count: it may be the standby's, and checkpoints need the engines of both nodes wherever the guest runs.
   const count = countSlowdowns(here, "NodeProcessor");
@@ -104,15 +104,15 @@ function adviseAnotherNode({ guest, recent }: Evidence): AdviceStep | undefined 
   }
   return {
     code: "AnotherNode",
-    says: `Run ${name} on another node than ${primary}.`,
-    evidence: `In ${here.length} days other work on ${primary} was the cause of ${count} slowdowns.`,
+    says: `Run ${name} on a node other than ${primary}.`,
+    evidence: `In ${here.length} days other workloads on ${primary} caused ${count} slowdowns.`,
     cost:
-      `A switchover costs nothing, but a takeover brings the guest back to ${primary}. With other nodes in spec.placement it ` +
-      "is unprotected while each new side is copied.",
+      `A switchover costs nothing, but a failover brings the VM back to ${primary}. With other nodes in spec.placement it ` +
+      "is unprotected while each new replica is copied.",
     how:
       standby === undefined
-        ? "Name nodes with less work in spec.placement."
-        : `Switch over to ${standby}. If that node is as busy, name nodes with less work in spec.placement.`,
+        ? "Choose less busy nodes in spec.placement."
+        : `Switch over to ${standby}. If that node is as busy, choose less busy nodes in spec.placement.`,
     command: standby === undefined ? undefined : `kubectl twinrun switchover ${name} --to ${standby} -n ${namespace}`,
   };
 }
@@ -130,12 +130,12 @@ function adviseMoreVcpus({ guest, recent }: Evidence): AdviceStep | undefined {
     code: "MoreVcpus",
     says: `Give ${guest.name} ${sayVcpus(after)} instead of ${before}.`,
     evidence: `Its own load was the cause of ${count} slowdowns. ${sayPeak(recent)}`,
-    cost: `${RESTART_COST} Both nodes need room for it, and more processors change more memory, so checkpoints may grow.`,
+    cost: `${RESTART_COST} Both nodes need capacity for it, and more vCPUs change more memory, so checkpoints may grow.`,
     how: sayCores(guest, after) + limit,
   };
 }
 
-/** A probe that only opens a connection or makes a handshake has no connection that it could keep. */
+/** A probe that only connects or performs a handshake has no connection to reuse. */
 const couldKeepConnection = (probe: ProbeSpec): boolean =>
   !["tcp", "tls"].includes(probeKindOf(probe)) || (probe.tcp ?? probe.tls)?.send !== undefined;
 
@@ -152,15 +152,17 @@ function adviseKeptConnections({ guest }: Evidence): AdviceStep | undefined {
   }
   const { probe, trips } = worst;
   const saving =
-    guest.holdMs === undefined ? "" : ` A kept connection saves up to ${round((trips - 1) * guest.holdMs)} ms of each.`;
+    guest.holdMs === undefined
+      ? ""
+      : ` Connection reuse saves up to ${round((trips - 1) * guest.holdMs)} ms per request.`;
   return {
     code: "KeptConnections",
     says: `Let the clients of ${guest.name} keep their connections to port ${probe.port} open.`,
     evidence: `A request of probe ${probe.name} takes ${trips} round trips, and each waits for a checkpoint.${saving}`,
-    cost: "Nothing. Open connections survive a takeover.",
+    cost: "None. Open connections survive a failover.",
     how: probe.reconnect
-      ? `Give the clients keep-alive or a pool of connections, then set reconnect of probe ${probe.name} to false in spec.monitoring.probes.`
-      : `Probe ${probe.name} keeps its connection if it may: see that the server does not close it after each answer.`,
+      ? `Enable keep-alive or connection pooling in the clients, then set reconnect of probe ${probe.name} to false in spec.monitoring.probes.`
+      : `Probe ${probe.name} reuses its connection if it can: check that the server does not close it after each response.`,
   };
 }
 
@@ -172,21 +174,21 @@ function adviseHighAvailability({ guest, recent }: Evidence): AdviceStep | undef
   const { name, namespace } = guest;
   return {
     code: "HighAvailability",
-    says: `Change ${name} to HighAvailability, or promise its users less.`,
+    says: `Change ${name} to HighAvailability, or relax its SLO.`,
     evidence:
-      `On each of ${recent.length} days it missed an objective only because output waits for checkpoints, for ` +
+      `On each of ${recent.length} days it missed an SLO only because output waits for checkpoints, for ` +
       `${Math.min(...minutes)} to ${Math.max(...minutes)} minutes a day.`,
     cost:
-      "Clients notice the loss of a node: the guest boots on the other one with every write, but without its memory and its " +
+      "Clients notice the loss of a node: the VM boots on the other one with every write, but without its memory and its " +
       "connections. It is unprotected for a while after the change.",
-    how: "Set spec.mode to HighAvailability. The guest runs on meanwhile.",
+    how: "Set spec.mode to HighAvailability. The VM keeps running.",
     command: `kubectl patch pvm ${name} -n ${namespace} --type merge -p '{"spec":{"mode":"HighAvailability"}}'`,
   };
 }
 
 /**
- * How many month-ends, the last two days of a month and the first of the next, were measured all through. Undefined unless the guest
- * could do with fewer processors on every one of `days`.
+ * Counts the fully measured month-ends (the last two days of a month and the first of the next). Undefined unless fewer
+ * vCPUs would have been enough on every one of `days`.
  */
 export function countQuietMonthEnds(days: readonly UsageDay[]): number | undefined {
   const count = vcpusOf(days);
@@ -210,16 +212,16 @@ function adviseFewerVcpus({ guest, all }: Evidence): AdviceStep | undefined {
   const after = before - stepOf(before);
   return {
     code: "FewerVcpus",
-    says: `${guest.name} can do with ${sayVcpus(after)} instead of ${before}.`,
+    says: `${guest.name} needs only ${sayVcpus(after)} instead of ${before}.`,
     evidence: `${sayPeak(all)} These days include ${monthEnds} month-ends; the end of a quarter or a year may need more.`,
-    cost: `${RESTART_COST} Afterwards it needs less room on both nodes.`,
+    cost: `${RESTART_COST} Afterwards it needs less capacity on both nodes.`,
     how: sayCores(guest, after),
   };
 }
 
 /**
- * The first rule that finds something is the step to take. More processors do not help a guest that may not use those it has,
- * and what costs no protection comes before what does.
+ * The first matching rule gives the recommended step. More vCPUs do not help a throttled guest, and steps that preserve
+ * protection come before those that reduce it.
  */
 export const ADVICE_RULES: readonly ((evidence: Evidence) => AdviceStep | undefined)[] = [
   adviseHigherLimit,

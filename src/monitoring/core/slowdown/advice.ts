@@ -1,4 +1,7 @@
-/** Advice on the size and place of a guest, from the days of usage.ts: only after two weeks, and one step at a time. */
+/**
+ * Sizing and placement advice for a guest, from the daily usage (usage.ts). It needs two weeks of data and gives one
+ * step at a time.
+ */
 import { type UsageDay } from "../../../api/monitoring-status.ts";
 import { ADVICE_RULES, type AdviceStep, type AdvisedGuest, countQuietMonthEnds, sayPeak } from "./advice-rules.ts";
 import { usageDayOf } from "./usage.ts";
@@ -11,7 +14,7 @@ const DAY_MINUTES_MIN = 6 * 60;
 export type Advice =
   | { readonly tag: "tooEarly"; readonly says: string; readonly missingDaysCount: number }
   | { readonly tag: "fits"; readonly says: string }
-  /** `later` was found as well, and may be gone once `step` is taken. */
+  /** The steps in `later` also apply, but may be unnecessary after `step`. */
   | { readonly tag: "step"; readonly says: string; readonly step: AdviceStep; readonly later: readonly AdviceStep[] };
 
 export function decideAdvice(guest: AdvisedGuest, nowMs: number): Advice {
@@ -23,7 +26,7 @@ export function decideAdvice(guest: AdvisedGuest, nowMs: number): Advice {
   const whole = all.filter(({ day, minutesCount }) => day < today && minutesCount >= DAY_MINUTES_MIN);
   if (whole.length < ADVICE_DAYS) {
     const missingDaysCount = ADVICE_DAYS - whole.length;
-    const since = all.length < kept.length ? " since its processors or its limit were changed" : "";
+    const since = all.length < kept.length ? " since its vCPUs or its CPU limit were changed" : "";
     const missing = missingDaysCount === 1 ? "1 is missing" : `${missingDaysCount} are missing`;
     const says = `Advice needs ${ADVICE_DAYS} measured days. ${guest.name} has ${whole.length}${since}; ${missing}.`;
     return { tag: "tooEarly", says, missingDaysCount };
@@ -33,7 +36,7 @@ export function decideAdvice(guest: AdvisedGuest, nowMs: number): Advice {
   return step === undefined ? { tag: "fits", says: sayFit(guest, all) } : { tag: "step", says: step.says, step, later };
 }
 
-/** What a guest of another size has used says nothing about this one. `days` begin with the latest. */
+/** Usage at a different size does not apply to the current size. `days` are ordered latest first. */
 function takeSameSize(days: readonly UsageDay[]): readonly UsageDay[] {
   const [latest] = days;
   const end = days.findIndex((day) => day.vcpusCount !== latest?.vcpusCount || day.limitCores !== latest.limitCores);

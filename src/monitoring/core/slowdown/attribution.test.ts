@@ -37,7 +37,7 @@ describe("each layer", () => {
     expect(shares.reduce((sum, { ms }) => sum + ms, unexplainedMs)).toBeCloseTo(latencyMs - 40, 0);
   });
 
-  test.each(causes)("%s without its figures is said to be missing, and nobody is blamed (%#)", (layer, slow) => {
+  test.each(causes)("%s without stats is reported as unmeasured, and no cause is named (%#)", (layer, slow) => {
     const { causes, says, unmeasured } = find(slow, { alter: BLINDS[layer] });
     expect(causes).toEqual([]);
     expect(unmeasured).toContain(layer);
@@ -75,7 +75,7 @@ describe("the verdict", () => {
     expect(findBlind(110).causes).toEqual(["Disk"]);
   });
 
-  test("is unknown if a crowded node's waits have grown by no more than they vary", () => {
+  test("is unknown if a contended node's waits have grown by no more than they vary", () => {
     const crowded = { latencyMs: 200, vcpuWait: 0.4, mainLoopWait: 0.2 };
     const guest = new MadeUpGuest().live(120, crowded).live(60, { latencyMs: 300, vcpuWait: 0.7, mainLoopWait: 0.35 });
     const { causes, says } = guest.slowdown;
@@ -104,7 +104,7 @@ describe("the verdict", () => {
     expect(guest.live(10, { latencyMs: [600, 40, 40, 40, 40] }).slowdown.shares[0]?.layer).toBe("NodeProcessor");
   });
 
-  test("is unknown if no agent answers", () => {
+  test("is unknown if no agent responds", () => {
     const alter: Alter = (round) => ({ ...round, primary: undefined, standby: undefined });
     expect(find(SLOW_DISK, { alter })).toMatchObject({ causes: [], unexplainedMs: 240 });
   });
@@ -126,7 +126,7 @@ describe("a symptom is charged to its cause", () => {
     expect(find(slow, {}, { requestsPerSecond: 200 }).unexplainedMs).toBeGreaterThan(190);
   });
 
-  test("a slow disk does not take the time that the line is seen to take", () => {
+  test("a slow disk is not charged with time that is measured on the link", () => {
     expect(find({ latencyMs: 140, pathMs: 101, diskMs: 300 }).causes).toEqual(["ClientLink"]);
   });
 
@@ -144,15 +144,12 @@ describe("a symptom is charged to its cause", () => {
   test.each<[Layer, Circumstances]>([
     ["GuestLoad", {}],
     ["GuestMemory", { pagesCount: 900, engineWait: 0.2, standbyEngineWait: 0.2, acknowledgeMs: 38, holdMs: 44 }],
-  ])(
-    "a guest that gets more processor time and waits more for it has lost none to the node, but to %s",
-    (layer, slow) => {
-      const { shares } = find({ latencyMs: 100, vcpuRun: 0.45, vcpuWait: 0.5, mainLoopWait: 0.3, ...slow });
-      expect(shares).toMatchObject([{ layer, ms: 60 }]);
-    },
-  );
+  ])("a guest that gets more CPU time and waits more for it has lost none to the node, but to %s", (layer, slow) => {
+    const { shares } = find({ latencyMs: 100, vcpuRun: 0.45, vcpuWait: 0.5, mainLoopWait: 0.3, ...slow });
+    expect(shares).toMatchObject([{ layer, ms: 60 }]);
+  });
 
-  test("a request has not waited for processors longer than they did", () => {
+  test("a request's CPU wait is no longer than that of the vCPUs", () => {
     const { shares, causes } = find({ latencyMs: 900, vcpuRun: 0.002, vcpuWait: 0.1 });
     expect([causes, shares[0]?.layer]).toEqual([[], "NodeProcessor"]);
     expect(shares[0]?.ms).toBeCloseTo(100, 0);
@@ -162,7 +159,7 @@ describe("a symptom is charged to its cause", () => {
     expect(find({ latencyMs: 100, mainLoopWait: 0.5 }).causes).toEqual(["NodeProcessor"]);
   });
 
-  test("an answer may feel a hold that is clearly longer twice, and no more", () => {
+  test("a clearly longer hold delays a response at most twice", () => {
     expect(find({ ...LATE_WORD, latencyMs: 540 })).toMatchObject({ causes: ["ReplicationLink"], unexplainedMs: 100 });
   });
 
@@ -174,7 +171,7 @@ describe("a symptom is charged to its cause", () => {
     expect(find({ ...LATE_WORD, standbyDiskMs: 10 }).causes).toEqual(["ReplicationLink"]);
   });
 
-  test("each round trip pays for the line", () => {
+  test("each round trip includes the link's delay", () => {
     const { shares } = find({ latencyMs: 220, pathMs: 51 }, {}, { latencyMs: 70, roundTripsCount: 3 });
     expect(shares).toMatchObject([{ layer: "ClientLink", ms: 150 }]);
   });
@@ -201,7 +198,7 @@ describe("the remedy", () => {
     expect(find(SLOW_DISK, { mode: "HighAvailability" }).remedy?.says).toEqual(textWith());
   });
 
-  test("for a crowded node is a switchover to one that is not", () => {
+  test("for a contended node is a switchover to one that is not", () => {
     expect(find({ ...STARVED_QEMU, pressure: 0.9 }).remedy?.command).toBe(command);
   });
 

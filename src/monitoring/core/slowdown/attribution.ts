@@ -1,8 +1,9 @@
 /**
- * Which layer explains the extra milliseconds of a request. docs/reference/diagnosis-rules.md has each rule with its reason.
+ * Latency attribution: assigns the extra milliseconds of a request to layers. docs/reference/diagnosis-rules.md
+ * explains each rule.
  *
- * Each layer says in its own unit how much longer it takes, and the model says how much of that a request feels. A symptom that
- * several layers can cause is charged only if the figures that tell them apart are there.
+ * Each layer reports its added time in its own unit, and the model estimates how much of it affects a request. A
+ * symptom that several layers can cause is charged only if the stats that distinguish them are available.
  */
 import { type Layer, LAYERS } from "../../../api/monitoring-status.ts";
 import { chargeCheckpoints } from "./checkpoint-time.ts";
@@ -31,44 +32,44 @@ export type Attribution = {
 
 const ONE_CAUSE_SHARE = 0.5;
 const TWO_CAUSES_SHARE = 0.7;
-/** Linux gives a control group its processor time anew after so long. */
+/** The period at which Linux refills a cgroup's CPU quota. */
 const LIMIT_PERIOD_MS = 100;
 
-/** What a request computes takes as much longer as the virtual processors wait more. */
+/** Charges a request's compute time, which grows in proportion to the vCPUs' run queue wait. */
 function chargeComputing(comparison: Comparison): readonly TimePart[] {
   const { now, before, usual } = comparison;
   if (usual.vcpus === undefined) {
     return [];
   }
-  // A request that sleeps does not compute: it cannot have had more processor time than the guest had for each probe. Without a
-  // healthy window all sleep is in the one window, so a request gets only its share among those of all clients.
+  // A sleeping request does not compute: its CPU time is at most the guest's CPU time per probe. Without a healthy
+  // window all sleep is in the one window, so a request gets only its share among the requests of all clients.
   const perMs = usual === now ? usual.requestsPerMs : usual.probesPerMs;
   const leftMs = growthOf(insideMsOf(usual), usualDiskMsOf(usual));
   const runMs = Math.min(leftMs / stretchOf(usual.vcpus), usual.vcpus.run / perMs);
   const stretchedMs = runMs * growthOf(stretchOf(now.vcpus), stretchOf(before.vcpus));
-  // A request cannot have waited longer than the processors did between two probes. Without the disks' figures nobody knows how
-  // much of a request is computing, so it gets only its share of the waits among the requests of all clients.
+  // A request cannot have waited longer than the vCPUs did between two probes. Without disk stats its compute time is
+  // unknown, so it gets only its share of the waits among the requests of all clients.
   const waitedPerMs = usual.primary.disks === undefined ? now.requestsPerMs : now.probesPerMs;
   return chargeQemuWait(comparison, Math.min(stretchedMs, waitedMsOf(comparison, "vcpus", waitedPerMs)));
 }
 
-/** Time that is measured but may or may not lie on a request's way. It explains only what is left. */
+/** Lists measured delays that may or may not be on a request's path. They explain only the remainder. */
 function listPossible(comparison: Comparison): readonly TimePart[] {
   const { now, before } = comparison;
   const throttled = Math.min(1, growthOf(now.throttled, before.throttled));
-  // Virtual processors that are never idle run or wait during every wait of the main thread, so that time is counted already.
+  // vCPUs that are never idle run or wait during every wait of the main thread, so that time is counted already.
   const mainLoopMs = hidesOwnWork(comparison) ? 0 : waitedMsOf(comparison, "mainLoop", now.requestsPerMs);
   return [
-    // However little a request computes, it waits for the next period if it finds the limit used up.
+    // However little a request computes, it waits for the next period if the CPU quota is exhausted.
     { layer: "ProcessorLimit", ms: now.roundTripsCount * throttled * LIMIT_PERIOD_MS },
-    // Every packet passes QEMU's main thread, which may wait at the same time as the virtual processors or after them.
+    // Every packet passes QEMU's main thread, which may wait at the same time as the vCPUs or after them.
     ...chargeQemuWait(comparison, mainLoopMs),
-    // A starved engine notices an answer late, and with the shim of an earlier release the hold counts only from then on.
+    // A starved engine sees a response late, and with the shim of an earlier release the hold counts only from then on.
     chargeEngineWait(comparison, "primary", now.roundTripsCount * starvedMsOf(comparison, "primary")),
   ];
 }
 
-/** `passed` is the time that every answer is seen to lose on its way. */
+/** `passed` is the measured delay on the path of every response. */
 function claimForDependency(
   comparison: Comparison,
   dependency: readonly TimePart[],
@@ -85,7 +86,8 @@ function claimForDependency(
       // A dependency behind the guest's own link does not lose more to that link than the guest does.
       return fitParts([part], totalMsOf(passed.filter(({ layer }) => layer === part.layer)));
     }
-    // A request that asks a dependency feels all of its delay. Where that does not fit beside what is measured, it does not ask.
+    // A request that calls a dependency incurs its full delay. If that does not fit beside the measured delays, there
+    // was no call.
     return 4 * totalMsOf(passed) >= extraMs && part.ms > 2 * leftMs ? [] : part;
   });
 }
@@ -98,7 +100,10 @@ function sumByLayer(parts: readonly TimePart[]): readonly LayerShare[] {
   }).toSorted((one, other) => other.ms - one.ms);
 }
 
-/** `isComplete`: every layer is measured. Otherwise the others may have taken the time of the missing one, so it takes more. */
+/**
+ * `isComplete`: every layer is measured. Otherwise the threshold is higher, because others may absorb the missing
+ * layer's time.
+ */
 function chooseCauses([first, second]: readonly LayerShare[], extraMs: number, isComplete: boolean): readonly Layer[] {
   if (first !== undefined && first.ms >= (isComplete ? ONE_CAUSE_SHARE : TWO_CAUSES_SHARE) * extraMs) {
     return [first.layer];
@@ -108,9 +113,9 @@ function chooseCauses([first, second]: readonly LayerShare[], extraMs: number, i
     : [];
 }
 
-/** Whether the node's share is more than its ups and downs, and more than the guest's own work could pass for. */
+/** Returns true if the node's share exceeds both its normal variation and what the guest's own load could explain. */
 function isNodeProved(comparison: Comparison, share: number): boolean {
-  // A guest with more work waits more too. Where that work cannot be seen, the node needs as much as beside an unmeasured layer.
+  // A busier guest also waits more. If that load is not visible, the threshold is the same as with an unmeasured layer.
   return waitsClearlyMore(comparison) && (!hidesOwnWork(comparison) || share >= TWO_CAUSES_SHARE);
 }
 
@@ -128,13 +133,13 @@ export function attributeSlowdown(
     { layer: "ClientLink", ms: now.roundTripsCount * growthOf(now.pathMs, before.pathMs) },
     ...checkpoints.likely,
   ];
-  // What every answer has to pass comes first, then what is estimated, and each takes only what is left.
+  // Delays on the path of every response come first, then estimates. Each takes only from the remainder.
   const claims: readonly (readonly TimePart[])[] = [
     passed,
     [...disks.likely, ...chargeComputing(comparison)],
     claimForDependency(comparison, dependency, passed),
     [...checkpoints.further, ...disks.further, ...listPossible(comparison)],
-    // Nobody measures the queue inside a guest, but that its processors are never idle any more is measured.
+    // The queue inside a guest is not measured, but the saturation of its vCPUs is.
     [{ layer: layerOfOwnWork(comparison), ms: extraMs }],
   ];
   const parts = claims.reduce((taken, claim) => [...taken, ...fitParts(claim, extraMs - totalMsOf(taken))], []);
@@ -150,7 +155,7 @@ export function attributeSlowdown(
   };
 }
 
-/** The layers whose figures one of the two windows lacks. */
+/** Lists the layers whose stats are missing in either window. */
 export function listUnmeasured({ now, before, isHeld, hasStandby }: Comparison): readonly Layer[] {
   const figures: Partial<Record<Layer, (costs: LayerCosts) => unknown>> = {
     ClientLink: ({ pathMs }) => pathMs,

@@ -1,4 +1,4 @@
-/** The time that a request loses to checkpoints: its answer is held longer, and the guest stands still for longer. */
+/** Latency from checkpoints: longer output buffering and longer guest pauses. */
 import { insideMsOf, splitDiskRequests } from "./disk-time.ts";
 import { type CheckpointCosts } from "./layer-costs.ts";
 import { pagesFactorOf } from "./own-work.ts";
@@ -17,7 +17,7 @@ import {
 
 type Checkpoints = { readonly now: CheckpointCosts; readonly before: CheckpointCosts };
 
-/** A pause waits for the virtual processors to stop and for the disk requests under way; then the engine copies the pages. */
+/** A pause waits for the vCPUs to stop and for in-flight disk requests; then the engine copies the pages. */
 function splitPause(comparison: Comparison, { now, before }: Checkpoints): readonly TimePart[] {
   const slowing = Math.max(
     slowingOf(comparison.now.vcpus, comparison.before.vcpus),
@@ -34,7 +34,7 @@ function splitPause(comparison: Comparison, { now, before }: Checkpoints): reado
   ]);
 }
 
-/** An engine that waits for a processor sends, answers or hears later, and more pages take longer on the same link. */
+/** A CPU-starved engine sends, acknowledges and receives later, and more pages take longer on the same link. */
 function splitAcknowledgement(comparison: Comparison, { now, before }: Checkpoints): readonly TimePart[] {
   return shareOut(growthOf(now.acknowledgeMs, before.acknowledgeMs), [
     chargeEngineWait(comparison, "primary", starvedMsOf(comparison, "primary")),
@@ -52,7 +52,9 @@ function stoodMsOf({ pauseMs, perMs }: CheckpointCosts, insideMs: number): numbe
   return (stood * pauseMs) / 2 + (insideMs * stood) / (1 - stood);
 }
 
-/** The engine slows a guest down that changes more than the link carries: the guest changes more, or the link carries less. */
+/**
+ * The engine throttles a guest whose dirty rate exceeds the link's throughput: either the rate rose or the throughput fell.
+ */
 function chargeBrake(
   comparison: Comparison,
   { now, before }: Checkpoints,
@@ -63,14 +65,14 @@ function chargeBrake(
   return pagesFactorOf(comparison) > 1 ? [{ layer: "GuestMemory", ms }] : fitParts(acknowledgement, ms);
 }
 
-/** An answer may have to wait for the checkpoint before its own, so it feels a longer checkpoint up to twice. */
+/** A response may also wait for the checkpoint before its own, so a longer checkpoint delays it up to twice. */
 const CHECKPOINTS_WAITED_MAX = 2;
 
-/** A hold that is less than so many times its usual length is within the scatter of a busy node. */
+/** A hold below this multiple of its usual length is within the noise of a busy node. */
 const CLEARLY_LONGER = 3;
 
 /**
- * The hold is a mean over checkpoints, but an answer is more likely to meet a long one than a short one. `further` is what a hold
+ * The hold is a mean over checkpoints, but a response is likelier to meet a long one than a short one. `further` is what a hold
  * that is clearly longer may cost for that reason: as much again.
  */
 export function chargeCheckpoints(comparison: Comparison): Claims {

@@ -1,4 +1,4 @@
-/** The time that a request loses in the guest's disk requests. */
+/** Latency from the guest's disk requests. */
 import { type LayerCosts } from "./layer-costs.ts";
 import { chargeEngineWait, chargeQemuWait, slowingOf } from "./processor-time.ts";
 import { sumOf } from "./request-window.ts";
@@ -13,7 +13,7 @@ import {
   totalMsOf,
 } from "./time-parts.ts";
 
-/** What is left of a request without the ways to the client and the hold. */
+/** Time that a request spends inside the guest: its latency minus network round trips and output buffering. */
 export const insideMsOf = ({ latencyMs, roundTripsCount, pathMs = 0, holdMs = 0 }: LayerCosts): number =>
   Math.max(0, latencyMs - roundTripsCount * (pathMs + holdMs));
 
@@ -26,7 +26,7 @@ const diskLoadOf = ({ primary }: LayerCosts): number =>
  * would have alone, or than fits into the time that a request usually spends inside the guest.
  */
 function spansOf(usual: LayerCosts): { readonly likely: number; readonly most: number } {
-  // The hold is a mean over all packets, and a bare acknowledgement is held while its request is still at work.
+  // The hold is a mean over all packets, and a bare acknowledgement is held while its request is still in progress.
   const fitsMs = Math.max(insideMsOf(usual), usual.latencyMs / 4) / Math.max(1e-9, diskLoadOf(usual));
   return {
     likely: Math.min(1 / usual.requestsPerMs, fitsMs),
@@ -34,14 +34,14 @@ function spansOf(usual: LayerCosts): { readonly likely: number; readonly most: n
   };
 }
 
-/** How long a request usually waits for disks. */
+/** Usual disk wait of a request. */
 export const usualDiskMsOf = (usual: LayerCosts): number => spansOf(usual).likely * diskLoadOf(usual);
 
 /** QEMU's main thread carries every disk request, and the engine every write: their waits count as the disk's time. */
 function claimForThreads(comparison: Comparison, usualMs: number): readonly TimePart[] {
   const { now, before, usual } = comparison;
   if ([now, before].some(({ mainLoop, primary }) => mainLoop === undefined || primary.engine === undefined)) {
-    // Without the threads' figures a disk stands out only by having slowed more than the request as a whole.
+    // Without the threads' stats a disk stands out only by having slowed more than the request as a whole.
     return [{ layer: undefined, ms: usualMs * growthOf(now.latencyMs / usual.latencyMs, 1) }];
   }
   return [
@@ -65,7 +65,7 @@ function claimForMirror(comparison: Comparison, disk: string): readonly TimePart
   ];
 }
 
-/** How much longer one request to each disk takes, and whose time that is. */
+/** Splits the added latency of one request to each disk among the layers. */
 export function splitDiskRequests(comparison: Comparison): ReadonlyMap<string, readonly TimePart[]> {
   const { now, before } = comparison;
   return new Map(
@@ -80,12 +80,12 @@ export function splitDiskRequests(comparison: Comparison): ReadonlyMap<string, r
   );
 }
 
-/** A disk whose requests have grown by less than so many times their usual time is within the scatter of disks. */
+/** Growth below this multiple of a disk's usual latency is noise. */
 const CLEARLY_SLOWER = 3;
 
 /**
- * How often a request goes to a disk does not change with how long that takes, so it is taken from the usual window. `further` is
- * what a disk that is clearly slower may cost beyond that.
+ * The number of disk requests per request does not depend on their latency, so it is taken from the usual window.
+ * `further` is the additional time that a clearly slower disk may cost.
  */
 export function chargeDisks(comparison: Comparison): Claims {
   const { likely, most } = spansOf(comparison.usual);

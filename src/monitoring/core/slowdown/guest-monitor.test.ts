@@ -12,7 +12,7 @@ const healthyGuest = (...options: ConstructorParameters<typeof MadeUpGuest>): Ma
   new MadeUpGuest(...options).live(120);
 
 describe("detection", () => {
-  test("a slowdown is told once after ten seconds, with its onset, and once when it has ended", () => {
+  test("a slowdown is reported once after ten seconds, with its onset, and once when it has ended", () => {
     const guest = healthyGuest().live(5, SLOW_DISK);
     expect(guest.tags).toEqual([]);
     expect(guest.live(5, SLOW_DISK).tags).toEqual(["slowdownBegan"]);
@@ -32,7 +32,7 @@ describe("detection", () => {
     expect(new MadeUpGuest().live(600, { latencyMs: healthyMs }).live(60, { latencyMs }).tags).toEqual(tags);
   });
 
-  test("a hiccup is no slowdown, misses no objective, and does not hide the next slowdown", () => {
+  test("a spike is not a slowdown, misses no objective, and does not hide the next slowdown", () => {
     const guest = healthyGuest({ objective: { latencyMs: 100, percent: 100 } });
     guest.live(5, { latencyMs: [40, 40, 2_500] }).live(5, { latencyMs: [900, 40, 40, 40, 40] });
     expect(guest.live(60).tags).toEqual([]);
@@ -58,7 +58,7 @@ describe("detection", () => {
     expect(guest.live(5, { latencyMs: [200, 200, 40, 40, 40] }).live(30).tags).toEqual([]);
   });
 
-  test("a mild slowdown is told after 15 s, though not each of its rounds is over the line", () => {
+  test("a mild slowdown is reported after 15 s, though some of its rounds are below the threshold", () => {
     const guest = healthyGuest().live(5, { latencyMs: 54 }).live(5, { latencyMs: 62 });
     expect(guest.tags).toEqual([]);
     expect(guest.live(5, { latencyMs: 55 }).tags).toEqual(["slowdownBegan"]);
@@ -69,7 +69,7 @@ describe("detection", () => {
     expect(guest.live(5, { latencyMs: 50 }).tags).toEqual(["slowdownBegan"]);
   });
 
-  test("a service that hovers at the line has one slowdown", () => {
+  test("a service that hovers at the threshold has one slowdown", () => {
     const guest = healthyGuest();
     for (let turn = 0; turn < 20; turn += 1) {
       guest.live(20, { latencyMs: 60 }).live(40, { latencyMs: 54 });
@@ -77,7 +77,7 @@ describe("detection", () => {
     expect(guest.tags).toEqual(["slowdownBegan"]);
   });
 
-  test("mild ups and downs are told only until they are known, and more than that is told still", () => {
+  test("mild fluctuations are reported only until they are learned, and larger ones still are", () => {
     const guest = new MadeUpGuest();
     const swing = (times: number): number => {
       for (let turn = 0; turn < times; turn += 1) {
@@ -91,7 +91,7 @@ describe("detection", () => {
     expect(guest.live(15, { latencyMs: 200 }).tags.slice(toldCount)).toEqual(["slowdownBegan"]);
   });
 
-  test("two probes that are slow are one slowdown, of the one that suffers more", () => {
+  test("two probes that are slow are one slowdown, of the one that is affected more", () => {
     const second: Alter = (round) => {
       const [probe] = round.spec.probes ?? [];
       const shop = "probes" in round.probed ? (round.probed.probes["shop"] ?? []) : [];
@@ -104,7 +104,7 @@ describe("detection", () => {
   });
 });
 
-describe("on a crowded node", () => {
+describe("on a contended node", () => {
   const CROWDED = { latencyMs: 100, vcpuRun: 0.1, vcpuWait: 0.3 };
   const BURST = { ...CROWDED, latencyMs: 170, vcpuWait: 0.4 };
   const crowdedGuest = (...options: ConstructorParameters<typeof MadeUpGuest>): MadeUpGuest =>
@@ -119,12 +119,12 @@ describe("on a crowded node", () => {
     [145, 60],
     [170, 35],
     [360, 10],
-  ])("%i ms without a cause are told after %i s, with their onset", (latencyMs, seconds) => {
+  ])("%i ms without a cause are reported after %i s, with their onset", (latencyMs, seconds) => {
     const guest = crowdedGuest().live(seconds, { ...BURST, latencyMs });
     expect([guest.tags, guest.slowdown.since]).toEqual([["slowdownBegan"], "2026-03-02T10:42:00Z"]);
   });
 
-  test("a burst is no slowdown although the figures prove it, unless it lasts", () => {
+  test("a burst is no slowdown although the stats prove it, unless it lasts", () => {
     const proved = { ...BURST, vcpuWait: 0.9 };
     const guest = crowdedGuest().live(25, proved);
     expect(guest.tags).toEqual([]);
@@ -140,7 +140,7 @@ describe("on a crowded node", () => {
     ["that has another cause", { ...BURST, pathMs: 61 }, {}],
     ["during which the guest waits no more than usual", { ...BURST, vcpuWait: 0.25 }, {}],
     ["that misses the objective", BURST, { objective: { latencyMs: 150 } }],
-  ])("a slowdown %s is told at once", (_, slow, options) => {
+  ])("a slowdown %s is reported at once", (_, slow, options) => {
     expect(crowdedGuest(options).live(10, slow).tags).toEqual(["slowdownBegan"]);
   });
 });
@@ -177,7 +177,7 @@ describe("the healthy window", () => {
     expect(guest.slowdown.says).toEqual(textWith());
   });
 
-  test("begins anew when the probe is edited", () => {
+  test("is reset when the probe is edited", () => {
     const edited: Alter = (round) => ({
       ...round,
       spec: { probes: round.spec.probes?.map((probe) => ({ ...probe, reconnect: true })) },
@@ -195,7 +195,7 @@ describe("the healthy window", () => {
 describe("the objective", () => {
   const objective = { latencyMs: 100 };
 
-  test("stays met during a slowdown within it, which is told all the same", () => {
+  test("stays met during a slowdown within it, which is still reported", () => {
     const guest = healthyGuest({ objective }).live(30, { latencyMs: 85, diskMs: 18 });
     expect([guest.tags, guest.state, guest.slowdown.causes]).toEqual([["slowdownBegan"], "Met", ["Disk"]]);
     expect(judgeObjective(guest.status)).toMatchObject({ status: "True", reason: "Met" });
@@ -229,7 +229,7 @@ describe("the objective", () => {
 });
 
 describe("a probe that fails", () => {
-  test("is told once, with the prober's words, and once when it is answered again", () => {
+  test("is reported once, with the prober's message, and once when it recovers", () => {
     const guest = healthyGuest().live(120, REFUSED);
     const says = "probe shop fails: port 80 refuses connections; start the service";
     expect(guest.effects).toEqual([{ tag: "probeFailed", probe: "shop", says }]);
@@ -237,7 +237,7 @@ describe("a probe that fails", () => {
     expect([guest.live(15).tags, guest.state]).toEqual([["probeFailed", "probeRecovered"], "Met"]);
   });
 
-  test("once is not told; every other time it is", () => {
+  test("once is not reported; every other time it is", () => {
     const guest = healthyGuest().live(5, { latencyMs: [40, undefined, 40, 40, 40] });
     expect(guest.live(60).tags).toEqual([]);
     expect(guest.live(300, { latencyMs: [40, undefined, 40, undefined, 40] }).tags).toEqual(["probeFailed"]);
@@ -255,7 +255,7 @@ describe("a probe that fails", () => {
     expect(healthyGuest().live(300, {}, answering([sample, hanging])).tags).toEqual(["slowdownBegan"]);
   });
 
-  test("by hanging a second time is a slowdown, whose cause is in the figures from before the layers fell silent", () => {
+  test("by hanging a second time is a slowdown, whose cause is in the stats from before the layers stalled", () => {
     const backlog = { requestsPerSecond: 0.4, holdMs: 5_000, acknowledgeMs: 4_000, standbyDiskMs: 600 };
     const guest = healthyGuest().live(5, backlog, answering([{ ...sample, ms: 5_200 }]));
     expect(guest.tags).toEqual([]);
@@ -263,7 +263,7 @@ describe("a probe that fails", () => {
     expect(guest.slowdown).toMatchObject({ latencyMs: 5_000, causes: ["StandbyDisk"] });
   });
 
-  test("once for ten seconds is a hiccup; time-outs that go on are a slowdown too", () => {
+  test("once for ten seconds is a spike; continued timeouts are a slowdown too", () => {
     const timedOut = answering([{ ...hanging, ms: 10_000, isPending: false }]);
     const stall = (guest: MadeUpGuest): MadeUpGuest => guest.live(5, {}, answering([hanging])).live(5, {}, timedOut);
     expect(stall(healthyGuest()).live(60).tags).toEqual([]);
@@ -275,7 +275,7 @@ describe("a probe that fails", () => {
     expect(guest.tags).toEqual(["probeFailed", "slowdownBegan", "slowdownEnded"]);
   });
 
-  test("from its first request on is never said to be in time", () => {
+  test("from its first request on is never reported as on time", () => {
     const guest = new MadeUpGuest().live(5, {}, answering([hanging]));
     const message = "probe shop is not measured: its first requests have failed: no answer";
     expect(judgeObjective(guest.status)).toEqual({ status: "Unknown", reason: "NotMeasured", message });
@@ -289,7 +289,7 @@ describe("a probe that fails", () => {
     expect(guest.slowdown.says).toEqual(textWith());
   });
 
-  test("for want of its password is not measured", () => {
+  test("because its password is missing is not measured", () => {
     const failure = { code: "NoCredentials", message: "the Secret is missing" };
     const guest = healthyGuest().live(30, {}, answering([{ ...sample, failure }]));
     expect([guest.state, guest.tags]).toEqual(["Unknown", []]);
@@ -307,7 +307,7 @@ describe("without good measurements", () => {
     expect(guest.live(30, SLOW_DISK).live(120, {}, gone).live(30, SLOW_DISK).tags).toEqual(["slowdownBegan"]);
   });
 
-  test("a slowdown that nobody has measured for ten minutes is closed, and says so", () => {
+  test("a slowdown that is unmeasured for ten minutes is closed with an explanation", () => {
     const guest = healthyGuest().live(30, SLOW_DISK).live(620, {}, gone);
     expect(guest.tags).toEqual(["slowdownBegan", "slowdownEnded"]);
     expect(guest.slowdown.says).toEqual(textWith());
@@ -323,7 +323,7 @@ describe("without good measurements", () => {
     expect(healthyGuest().live(30, { latencyMs: [] }).state).toBe("Unknown");
   });
 
-  test("totals that begin anew, missing rounds and a clock that is set back leave the finding right", () => {
+  test("counter resets, missing rounds and a clock that is set back leave the finding right", () => {
     const guest = healthyGuest().live(20, SLOW_DISK);
     for (const jumpMs of [0, 120_000, -600_000]) {
       guest.atMs += jumpMs;
@@ -357,7 +357,7 @@ describe("after a takeover or a switchover", () => {
     expect([guest.live(35, MOVED).slowdown.remedy, guest.tags]).toEqual([undefined, ["slowdownBegan"]]);
   });
 
-  test("a remedy that did not help is not the new healthy", () => {
+  test("a remedy that did not help is not the new baseline", () => {
     const guest = healthyGuest()
       .live(60, SLOW_DISK)
       .live(600, { ...MOVED, ...SLOW_DISK });
@@ -368,7 +368,7 @@ describe("after a takeover or a switchover", () => {
 
 describe("a new leader of the operator", () => {
   test.each([undefined, { latencyMs: 100 }, { latencyMs: 500 }])(
-    "keeps a slowdown and tells its end (%j)",
+    "keeps a slowdown and reports its end (%j)",
     (objective) => {
       const guest = healthyGuest(objective && { objective }).live(60, SLOW_DISK);
       const { slowdown, state } = guest;
@@ -389,7 +389,7 @@ describe("a new leader of the operator", () => {
   });
 });
 
-test("what is remembered does not grow", () => {
+test("the state does not grow", () => {
   const sizeOf = ({ monitor }: MadeUpGuest): number =>
     JSON.stringify(monitor, (_, value: unknown) =>
       value instanceof Map ? [...value] : typeof value === "number" ? 0 : value,

@@ -1,4 +1,4 @@
-/** What is remembered of one monitored guest from round to round, and what each round changes. Its size is bounded. */
+/** Monitor state of one guest, and its transition in each round. The state's size is bounded. */
 import { type ProbeSpec } from "../../../api/monitoring.ts";
 import { type DependencyStatus, type MonitoringStatus, type Slowdown } from "../../../api/monitoring-status.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
@@ -12,7 +12,7 @@ import { findSlowdown, type SlowdownContext } from "./slowdown-finding.ts";
 import { resumeTrack } from "./track-status.ts";
 
 type KnownProbe = {
-  /** What the probe asks, as text; undefined after a change of the leader. */
+  /** The probe's serialized request; undefined after a leader change. */
   readonly request: string | undefined;
   readonly track: ProbeTrack;
 };
@@ -21,7 +21,7 @@ export type GuestMonitor = {
   readonly reading: RoundReading | undefined;
   readonly probes: ReadonlyMap<string, KnownProbe>;
   readonly services: ReadonlyMap<string, ProbeTrack>;
-  /** The slowdown that lasts, or else the last one. */
+  /** The ongoing slowdown, or else the last one. */
   readonly slowdown: Slowdown | undefined;
 };
 
@@ -32,7 +32,7 @@ export type MonitorEffect =
 const lastingOf = (slowdown: Slowdown | undefined): Slowdown | undefined =>
   slowdown?.until === undefined ? slowdown : undefined;
 
-/** A monitor that goes on from the status that was written last. What the status already tells is no effect a second time. */
+/** Restores a monitor from the last written status. Nothing in that status causes an effect again. */
 export function resumeMonitor(status: MonitoringStatus | undefined): GuestMonitor {
   const probes = (status?.probes ?? []).map((probe): [string, KnownProbe] => [
     probe.name,
@@ -51,7 +51,7 @@ function watchProbes(
 ): readonly Watched[] {
   const probed = "trouble" in round.probed ? undefined : round.probed;
   return (round.spec.probes ?? []).map((probe) => {
-    // Another request takes another time, so an edited probe begins anew. Another objective leaves the request as it is.
+    // A different request has a different latency, so editing a probe resets it. Editing only the objective does not.
     const request = JSON.stringify({ ...probe, objective: undefined });
     const known = monitor.probes.get(probe.name);
     const track = (known?.request ?? request) === request ? known?.track : undefined;
@@ -65,7 +65,9 @@ function watchProbes(
 
 type Examined = { readonly watched: readonly Watched[]; readonly finding: Slowdown | undefined };
 
-/** What only the neighbours explain, or nothing, may have to last longer before it is told, so the probes are then judged again. */
+/**
+ * Slowness with no cause, or only noisy neighbours, may have to last longer to be reported, so the probes are evaluated again.
+ */
 function examineProbes(monitor: GuestMonitor, reading: RoundReading, context: SlowdownContext): Examined {
   const examine = (lacksOtherCause: boolean): Examined => {
     const watched = watchProbes(monitor, context.round, reading, lacksOtherCause);
@@ -89,7 +91,7 @@ function watchDependencies(
       return describeProtectedVm(round, protectedVm);
     }
     const seen = { samples: entryOf(probed?.services, name), trouble: entryOf(round.serviceTroubles, name) };
-    // A Service is asked by the prober, so the guest's layers and protection have no part in its time.
+    // The prober connects to a Service directly, so the guest's layers and protection do not affect its latency.
     const alone = { ...reading, rates: new Map(), round: { ...reading.round, isInSync: true } };
     const { track, status } = watchProbe({ name }, monitor.services.get(name), alone, seen);
     services.set(name, track);
@@ -105,25 +107,25 @@ function listFailureEffects(monitor: GuestMonitor, watched: readonly Watched[]):
       return [];
     }
     if (wasFailing) {
-      const says = `probe ${name} ${track.recent.length === 0 ? "was edited, and begins anew" : "is answered again"}`;
+      const says = `probe ${name} ${track.recent.length === 0 ? "was edited and has been reset" : "has recovered"}`;
       return [{ tag: "probeRecovered", probe: name, says }];
     }
-    return [{ tag: "probeFailed", probe: name, says: `probe ${name} fails: ${track.lastFailure ?? "no answer"}` }];
+    return [{ tag: "probeFailed", probe: name, says: `probe ${name} fails: ${track.lastFailure ?? "no response"}` }];
   });
 }
 
-/** A slowdown that ends without the service having become faster says so. */
+/** Closes a slowdown, with an explanation if the service has not become faster. */
 function endSlowdown(lasting: Slowdown, watched: readonly Watched[], atMs: number): Slowdown {
   const { healthy, recent = [] } = watched.find(({ probe }) => probe.name === lasting.probe)?.track ?? {};
   const isUsualNow =
     atMs - Date.parse(lasting.since) >= USUAL_AFTER_MS &&
     gradeSlowness(healthy?.latencyMs ?? 0, lasting.healthyMs ?? Infinity) >= 0.5;
   const unseen = recent.length <= 1 ? " Its end was not seen: the probe was changed, fails or is not measured." : "";
-  const why = isUsualNow ? " It has lasted for a day, and counts as usual from now on." : unseen;
+  const why = isUsualNow ? " It has lasted for a day, and is the new baseline." : unseen;
   return { ...lasting, until: encodeTime(atMs), says: lasting.says.slice(0, 1_024 - why.length) + why };
 }
 
-/** What would have helped on the node or in the mode that the guest has left says nothing of now. */
+/** Drops the remedy after a change of node or mode, where it no longer applies. */
 function carrySlowdown(slowdown: Slowdown | undefined, { broken }: RoundReading): Slowdown | undefined {
   if (broken !== "moved" || slowdown === undefined) {
     return slowdown;
@@ -132,7 +134,7 @@ function carrySlowdown(slowdown: Slowdown | undefined, { broken }: RoundReading)
   return remedy === undefined ? slowdown : finding;
 }
 
-/** Takes in one round. `status.usage` is left out. A slowdown has one `slowdownBegan`, however many probes it touches. */
+/** Applies one round. `status.usage` is omitted. A slowdown has one `slowdownBegan`, however many probes it affects. */
 export function stepMonitor(
   monitor: GuestMonitor,
   round: MonitoringRound,

@@ -1,5 +1,5 @@
 /**
- * How a probe is usually answered: the mean of all rounds outside slowdowns, in which the last hour weighs most.
+ * Latency baseline of a probe: the mean of all rounds outside slowdowns, in which the last hour weighs most.
  *
  * The hour lets the window follow the load of a day, and keeps it from following a service that gets slower within minutes.
  */
@@ -11,24 +11,26 @@ export type HealthyWindow = RequestWindow & {
   readonly roundsCount: number;
   /** The variance of the rounds' means, in square milliseconds. */
   readonly variance: number;
-  /** By how much the last half minute was slower than the mean. */
+  /** Deviation of the last half minute from the mean. */
   readonly driftMs: number;
-  /** The variance of that. Only faster times count, doubled: ups and downs have both, a service that creeps has none. */
+  /**
+   * Variance of the drift. Only negative drift counts, doubled: fluctuations go both ways, but a gradual slowdown does not.
+   */
   readonly driftVariance: number;
-  /** For how many rounds in a row requests have taken less than half as long. */
+  /** Consecutive rounds in which requests took less than half the mean. */
   readonly fasterCount: number;
   readonly isProtected: boolean;
 };
 
 const ROUNDS_REMEMBERED = 3_600_000 / ROUND_MS;
-/** One round is no measure of what is usual. */
+/** One round is not enough for a baseline. */
 export const HEALTHY_ROUNDS_MIN = 2;
-/** The scatter of fewer rounds is chance, and counts only in part. */
+/** The variance of fewer rounds is unreliable, and counts only in part. */
 export const SCATTER_ROUNDS_MIN = 12;
 const DRIFT_ROUNDS = 30_000 / ROUND_MS;
 const FASTER_ROUNDS_MAX = 300_000 / ROUND_MS;
 
-/** A window that knows only `from`, and weighs as much as `roundsCount` rounds. */
+/** Creates a window that contains only `from`, with the weight of `roundsCount` rounds. */
 export function startHealthy(from: RequestWindow, isProtected: boolean, roundsCount: number): HealthyWindow {
   const { latencyMs, roundTripsCount, probesPerMs, rates } = from;
   return {
@@ -45,22 +47,22 @@ export function startHealthy(from: RequestWindow, isProtected: boolean, roundsCo
   };
 }
 
-/** Takes in a round that belongs to no slowdown. */
+/** Adds a round that is outside any slowdown. */
 export function learnRound(healthy: HealthyWindow | undefined, round: ProbeRound): HealthyWindow {
   if (healthy === undefined) {
     return startHealthy(round, round.isProtected, 1);
   }
-  // A window that a new leader has from the status gets its figures from the first round.
+  // A window that a new leader restored from the status gets its stats from the first round.
   if (healthy.probesPerMs === 0) {
     return startHealthy({ ...round, latencyMs: healthy.latencyMs }, round.isProtected, healthy.roundsCount);
   }
-  // A guest without a standby answers sooner than it will when it has one again.
+  // An unprotected guest responds faster than it will with a standby.
   if (healthy.isProtected && !round.isProtected) {
     return healthy;
   }
   const isFaster = round.latencyMs < healthy.latencyMs / 2 && gradeSlowness(healthy.latencyMs, round.latencyMs) >= 1;
   const fasterCount = isFaster ? healthy.fasterCount + 1 : 0;
-  // A service that is twice as fast for as long as it was known before was still starting then, or has been mended.
+  // A service that stays twice as fast for as long as its earlier history was either still starting then, or has been fixed.
   if (fasterCount >= Math.min(healthy.roundsCount - healthy.fasterCount, FASTER_ROUNDS_MAX) && isFaster) {
     return startHealthy(round, round.isProtected, Math.min(healthy.roundsCount, HEALTHY_ROUNDS_MIN));
   }
@@ -69,7 +71,7 @@ export function learnRound(healthy: HealthyWindow | undefined, round: ProbeRound
 
 function blendRound(healthy: HealthyWindow, round: ProbeRound): HealthyWindow {
   const roundsCount = Math.min(healthy.roundsCount + 1, ROUNDS_REMEMBERED);
-  // A hiccup of seconds would outweigh many rounds, so it counts only as a round that is clearly slow, and its figures not at all.
+  // A spike of seconds would outweigh many rounds, so its latency is capped and its stats are ignored.
   const deviationMsMax = Math.max(healthy.latencyMs, 15, 4 * Math.sqrt(healthy.variance));
   const isHiccup = round.latencyMs - healthy.latencyMs > deviationMsMax;
   const deviationMs = isHiccup ? deviationMsMax : round.latencyMs - healthy.latencyMs;

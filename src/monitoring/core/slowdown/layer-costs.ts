@@ -1,10 +1,10 @@
-/** What each layer took in a window, in its own unit. Undefined means not measured. */
+/** Cost of each layer in a window, in the layer's own unit. Undefined means not measured. */
 import { type LayerRates, type SideRole } from "./layer-rates.ts";
 import { type RequestWindow } from "./request-window.ts";
 
-/** The parts of the time in which a thread ran, and in which it was ready but had no processor. */
+/** Fractions of time that a thread spent running and waiting for a CPU. */
 export type ThreadLoad = { readonly run: number; readonly wait: number };
-/** The time of one request, and how many there are. */
+/** Mean latency and rate of disk requests. */
 export type DiskLoad = { readonly ms: number; readonly perMs: number };
 
 /** Times and pages are those of one checkpoint. */
@@ -15,17 +15,17 @@ export type CheckpointCosts = {
   readonly copyMs: number;
   /** The part of the pause in which QEMU's main thread writes the state of the devices. */
   readonly saveMs: number;
-  /** From the end of the pause to the standby's word. */
+  /** From the end of the pause to the standby's acknowledgement. */
   readonly acknowledgeMs: number | undefined;
   readonly pagesCount: number;
-  /** The part of the time in which the engine stopped the guest in order to slow it down. */
+  /** Fraction of time in which the engine paused the guest to throttle it. */
   readonly braked: number;
 };
 
 export type SideCosts = {
   readonly engine: ThreadLoad | undefined;
   readonly disks: ReadonlyMap<string, DiskLoad> | undefined;
-  /** The part of the time in which some task of the node waited for a processor. */
+  /** Fraction of time in which some task of the node waited for a CPU. */
   readonly pressure: number | undefined;
   readonly resyncsCount: number | undefined;
 };
@@ -39,7 +39,7 @@ export type LayerCosts = {
   readonly pathMs: number | undefined;
   readonly holdMs: number | undefined;
   readonly rttMs: number | undefined;
-  /** All virtual processors together. */
+  /** Sum over all vCPUs. */
   readonly vcpus: ThreadLoad | undefined;
   readonly vcpusCount: number;
   readonly mainLoop: ThreadLoad | undefined;
@@ -49,7 +49,7 @@ export type LayerCosts = {
   readonly standby: SideCosts;
 };
 
-/** The name under which a round's rates have the round trip from the prober to the guest's node. */
+/** Key in a round's rates for the round trip from the prober to the guest's node. */
 export const PATH_FIGURE = "path";
 
 const divide = (part: number, whole: number): number => (whole > 0 ? part / whole : 0);
@@ -101,8 +101,8 @@ function checkpointOf(rates: LayerRates): CheckpointCosts | undefined {
 }
 
 export function measureCosts({ latencyMs, roundTripsCount, probesPerMs, rates }: RequestWindow): LayerCosts {
-  // Nobody outside the guest sees its requests. But each round trip ends with a release, and takes about two packets: the
-  // acknowledgement of the question, and the answer.
+  // Requests are not visible outside the guest. But each round trip ends with a release, and takes about two packets:
+  // the acknowledgement of the request, and the response.
   const tripsPerMs = Math.max(rates.get("primary/hold/count") ?? 0, (rates.get("primary/packets") ?? 0) / 2);
   return {
     latencyMs,

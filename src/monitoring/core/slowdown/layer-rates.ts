@@ -1,12 +1,12 @@
-/** The agents' totals as rates, so that rounds of any length can be averaged. A figure that is not known has no entry. */
+/** The agents' totals as rates, so that rounds of any length can be averaged. An unknown value has no entry. */
 import { type SideStats } from "../../api/node-stats.ts";
 import { type MeasuredSide, ROUND_MS } from "./monitoring-round.ts";
 
-/** Growth for each millisecond, by names such as `primary/engine/wait`; or a momentary value, such as `primary/rtt`. */
+/** Increase per millisecond, by names such as `primary/engine/wait`; or a momentary value, such as `primary/rtt`. */
 export type LayerRates = ReadonlyMap<string, number>;
 export type SideRole = "primary" | "standby";
 
-/** What was read of one side in one round. */
+/** The totals of one side in one round. */
 export type SideReading = {
   readonly node: string;
   readonly instance: string;
@@ -14,7 +14,7 @@ export type SideReading = {
   readonly totals: LayerRates;
 };
 
-/** Totals that lie further apart describe another time than the requests of a round do. */
+/** Totals that are further apart do not cover the same period as a round's requests. */
 const SPAN_MS_MAX = 6 * ROUND_MS;
 const PHASES = ["hold", "pause", "stop", "scan", "copy", "deviceState", "acknowledge"];
 
@@ -74,7 +74,9 @@ function noteMomentary({ node, side }: MeasuredSide, note: Note): void {
   note("rtt", side.links?.find(({ carriesData }) => carriesData)?.rttMs);
 }
 
-/** The rates between two readings. There are none if the totals began anew, and none of a single total that has fallen. */
+/**
+ * Computes the rates between two readings. There are none after a counter reset, and none for a total that has decreased.
+ */
 export function measureRates(
   role: SideRole,
   measured: MeasuredSide,
@@ -99,7 +101,7 @@ export function measureRates(
   return rates;
 }
 
-/** Each figure's mean over the rounds that have the figure. */
+/** Averages each rate over the rounds that have it. */
 export function averageRates(rounds: readonly LayerRates[]): LayerRates {
   const means = new Map<string, number>();
   const counts = new Map<string, number>();
@@ -114,10 +116,10 @@ export function averageRates(rounds: readonly LayerRates[]): LayerRates {
   return means;
 }
 
-/** More figures than a guest with all its disks has: those of disks that were removed are then forgotten. */
+/** More entries than a guest with all its disks has. Above this, the entries of removed disks are dropped. */
 const FIGURES_MAX = 400;
 
-/** Moves each figure towards its new value by `weight`, which is between 0 and 1. */
+/** Moves each rate towards its new value by `weight`, which is between 0 and 1. */
 export function blendRates(old: LayerRates, fresh: LayerRates, weight: number): LayerRates {
   const blended = new Map(old.size > FIGURES_MAX ? [] : old);
   for (const [name, rate] of fresh) {

@@ -1,4 +1,4 @@
-/** What is learnt of one monitored guest in one round. The operator collects a round every few seconds, and so do recordings. */
+/** Monitoring data of one guest in one round. The operator collects a round every few seconds, and so do recordings. */
 import { type MonitoringSpec } from "../../../api/monitoring.ts";
 import { type MonitoringStatus } from "../../../api/monitoring-status.ts";
 import { type NodeStats, type SideStats } from "../../api/node-stats.ts";
@@ -10,11 +10,11 @@ export const ROUND_MS = 5_000;
 export type MeasuredSide = {
   readonly node: Omit<NodeStats, "guests">;
   readonly side: SideStats;
-  /** The names of the side's claims by the ids of its disks, for sentences. */
+  /** The side's claim names by disk id, for messages. */
   readonly volumes?: Readonly<Record<string, string>> | undefined;
 };
 
-/** What the prober has seen since the round before. */
+/** The prober's samples since the previous round. */
 export type Probed = {
   /** By the name of the probe. */
   readonly probes: Readonly<Record<string, readonly ProbeSample[]>>;
@@ -32,17 +32,17 @@ export type MonitoringRound = {
   readonly name: string;
   readonly mode: "FaultTolerant" | "HighAvailability";
   readonly spec: MonitoringSpec;
-  /** `trouble` says why there are no samples, with the remedy: the prober is gone, or the guest has no known address. */
+  /** `trouble` explains why there are no samples, with the remedy: the prober is gone, or the guest has no known address. */
   readonly probed: Probed | { readonly trouble: string };
-  /** Absent while its agent does not answer. */
+  /** Absent while its agent does not respond. */
   readonly primary?: MeasuredSide | undefined;
   readonly standby?: MeasuredSide | undefined;
-  /** Whether a switchover could be made now. */
+  /** True if a switchover is possible now. */
   readonly isInSync: boolean;
   /** The newest findings for the ProtectedVMs of `dependsOn`, by their names; absent for one that is missing or has no probes. */
   readonly dependencies: Readonly<Record<string, MonitoringStatus | undefined>>;
-  /** Why a Service of `dependsOn` is not probed, by its name. */
+  /** The reason that a Service of `dependsOn` is not probed, by its name. */
   readonly serviceTroubles?: Readonly<Record<string, string>> | undefined;
-  /** What has changed since the round before and cannot be seen in the figures, such as "the spec was edited". */
+  /** Changes since the previous round that the stats do not show, such as "the spec was edited". */
   readonly changes: readonly string[];
 };

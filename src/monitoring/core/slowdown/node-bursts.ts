@@ -1,13 +1,15 @@
-/** The work of a guest's neighbours comes in bursts, which can pass for a slowdown or for the cause of a later one. */
+/** Detection of CPU bursts from noisy neighbours, which can be mistaken for a slowdown or for the cause of a later one. */
 import { type HealthyWindow, SCATTER_ROUNDS_MIN } from "./healthy-window.ts";
 import { type LayerCosts, measureCosts } from "./layer-costs.ts";
 import { slowingOf, stretchOf, waitsClearlyMore } from "./processor-time.ts";
 import { gradeSlowness, joinRounds, poolRequests, type ProbeRound } from "./request-window.ts";
 
-/** From here on the virtual processors wait longer than they run, so the neighbours decide most of a request's time. */
+/** Above this factor the vCPUs wait longer than they run, so the neighbours determine most of a request's latency. */
 const CROWDED_STRETCH = 2;
 
-/** Whether the node is usually crowded, and was more so in these rounds. A young window cannot show that it was not. */
+/**
+ * Returns true if the node is usually contended, and was more so in these rounds. A short baseline cannot rule that out.
+ */
 export function mayBeBurst(rounds: readonly ProbeRound[], healthy: HealthyWindow): boolean {
   const [now, before] = [measureCosts(joinRounds(rounds)), measureCosts(healthy)];
   const mayWaitMore = slowingOf(now.vcpus, before.vcpus) > 1 || healthy.roundsCount < SCATTER_ROUNDS_MIN;
@@ -20,15 +22,15 @@ const OVER_SHARE = 0.1;
 const waitOf = ({ vcpus, mainLoop }: LayerCosts): number => (vcpus?.wait ?? NaN) + (mainLoop?.wait ?? NaN);
 
 /**
- * The rounds of a slowdown without those up to a burst that is over. A request that is slow although the waits for processors have
- * ended has another cause, and the burst's figures would hide that cause.
+ * Drops a slowdown's rounds up to the end of a past burst. A request that is still slow after the CPU waits have ended
+ * has another cause, which the burst's stats would hide.
  */
 export function dropPastBurst(rounds: readonly ProbeRound[], healthy: HealthyWindow): readonly ProbeRound[] {
   const before = measureCosts(healthy);
   const costs = rounds.map(measureCosts);
   const addedOf = (now: LayerCosts): number => waitOf(now) - waitOf(before);
   const peak = Math.max(0, ...costs.filter((now) => waitsClearlyMore({ now, before })).map(addedOf));
-  // A round without figures does not show that the burst is over.
+  // A round without stats does not show that the burst is over.
   const later = rounds.slice(costs.findLastIndex((now) => !(addedOf(now) <= OVER_SHARE * peak)) + 1);
   // The first request that ends after a burst may have lost its time during the burst, but the last one of a round has not.
   const hasOutlasted = gradeSlowness(poolRequests(later).at(-1) ?? 0, healthy.latencyMs) >= 1;

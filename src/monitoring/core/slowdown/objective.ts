@@ -13,7 +13,7 @@ const explain = ({ name, trouble }: ProbeStatus, verb: string): string =>
 /** The worst probe decides. A slowdown during which every probe still meets its objective leaves the condition True. */
 export function judgeObjective(status: MonitoringStatus | undefined): ObjectiveVerdict {
   if (status === undefined || status.probes.length === 0) {
-    return { status: "Unknown", reason: "NotMeasured", message: "no probe has been answered yet" };
+    return { status: "Unknown", reason: "NotMeasured", message: "no probe has received a response yet" };
   }
   const find = (state: ProbeStatus["state"]): ProbeStatus | undefined =>
     status.probes.find((probe) => probe.state === state);
@@ -23,9 +23,9 @@ export function judgeObjective(status: MonitoringStatus | undefined): ObjectiveV
   }
   if (slow !== undefined) {
     const lasting = status.slowdown?.until === undefined ? status.slowdown : undefined;
-    return { status: "False", reason: "Slow", message: lasting?.says ?? explain(slow, "is answered too late") };
+    return { status: "False", reason: "Slow", message: lasting?.says ?? explain(slow, "is too slow") };
   }
   return unknown === undefined
-    ? { status: "True", reason: "Met", message: "every probe is answered in time" }
+    ? { status: "True", reason: "Met", message: "every probe gets its responses in time" }
     : { status: "Unknown", reason: "NotMeasured", message: explain(unknown, "is not measured") };
 }

@@ -1,10 +1,10 @@
-/** Whether the guest itself does more than before: computes more, or changes more memory. */
+/** Detection of increased load in the guest itself: more computation, or more dirty memory. */
 import { type Layer } from "../../../api/monitoring-status.ts";
 import { type Comparison } from "./time-parts.ts";
 
 /**
- * How many times more pages a checkpoint has because the guest changes more. Checkpoints that are merely rarer have more pages
- * too, so the pages of a second must have grown as well. Less than twice as many is the ordinary scatter of a guest's work.
+ * Factor by which a checkpoint's pages have grown because the guest dirties more. Less frequent checkpoints also have
+ * more pages, so the pages per second must have grown too. A factor below 2 is normal variation.
  */
 export function pagesFactorOf({ now: { checkpoint: now }, before: { checkpoint: before } }: Comparison): number {
   if (now === undefined || before === undefined || before.pagesCount === 0) {
@@ -14,34 +14,34 @@ export function pagesFactorOf({ now: { checkpoint: now }, before: { checkpoint: 
   return factor >= 2 && factor * now.perMs >= 2 * before.perMs ? factor : 1;
 }
 
-/** From here on requests queue inside the guest. */
+/** Utilization above which requests queue inside the guest. */
 const BUSY = 0.8;
 const MORE_WORK = 1.5;
 
-/** Whether the guest gets clearly more processor time than before. Nobody has then taken any from it. */
+/** Returns true if the guest gets clearly more CPU time than before, so that none was taken from it. */
 export const worksMore = ({ now, before }: Comparison): boolean =>
   now.vcpus !== undefined && before.vcpus !== undefined && now.vcpus.run > MORE_WORK * before.vcpus.run;
 
-/** Whether the guest's processors are hardly ever idle, and that because they do more work, not because they get less time. */
+/** Returns true if the vCPUs are saturated because they do more work, not because they get less CPU time. */
 function isBusyByItself(comparison: Comparison): boolean {
   const { now, before, usual } = comparison;
   if (now.vcpus === undefined || before.vcpus === undefined) {
     return false;
   }
-  // A virtual processor cannot be wanted during a pause, nor while it needs QEMU's main thread and that thread waits.
+  // A vCPU is not runnable during a pause, nor while it needs QEMU's main thread and that thread waits.
   const stood =
     (now.checkpoint === undefined ? 0 : now.checkpoint.pauseMs * now.checkpoint.perMs) + (now.mainLoop?.wait ?? 0);
   const wanted = (now.vcpus.run + now.vcpus.wait) / now.vcpusCount;
   return wanted > BUSY * (1 - Math.min(0.5, stood)) && (usual === now || worksMore(comparison));
 }
 
-/** Processors that were wanted all the time while the service was well cannot be wanted more, so more work shows in no figure. */
+/** Returns true if the vCPUs were already saturated in the healthy window, so that more load does not show in the stats. */
 export const hidesOwnWork = ({ now, before: { vcpus, vcpusCount }, usual }: Comparison): boolean =>
   usual !== now && vcpus !== undefined && (vcpus.run + vcpus.wait) / vcpusCount > BUSY;
 
-/** The layer of the work that keeps the guest's processors busy; undefined if they are not busy, or the work is not known. */
+/** The layer of the work that keeps the guest's vCPUs busy; undefined if they are not busy, or the work is not known. */
 export function layerOfOwnWork(comparison: Comparison): Layer | undefined {
-  // A program that changes much memory keeps the processors busy too, and only the checkpoints tell the two apart.
+  // A process that dirties much memory also keeps the vCPUs busy, and only the checkpoint stats distinguish the two.
   if (!isBusyByItself(comparison) || (comparison.isHeld && comparison.now.checkpoint === undefined)) {
     return undefined;
   }

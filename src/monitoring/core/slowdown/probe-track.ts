@@ -1,4 +1,4 @@
-/** What is remembered of one probe: its last rounds, its healthy window, and whether it is slow, late or failing. */
+/** State of one probe: its last rounds, its healthy window, and whether it is slow, late or failing. */
 import { type ProbeSpec } from "../../../api/monitoring.ts";
 import { type ProbeSample } from "../../api/prober-protocol.ts";
 import { HEALTHY_ROUNDS_MIN, type HealthyWindow, learnRound, startHealthy } from "./healthy-window.ts";
@@ -9,17 +9,17 @@ import { gradeSlowness, joinRounds, medianOf, type ProbeRound, trimmedMeanOf } f
 import { findOnset, hasSpedUp, isRaised, listSuspects } from "./slowness.ts";
 
 export type ProbeTrack = {
-  /** The rounds of the last minute in which a request was answered or waited for, oldest first. */
+  /** The rounds of the last minute in which a request was completed or pending, oldest first. */
   readonly recent: readonly ProbeRound[];
   readonly healthy: HealthyWindow | undefined;
-  /** Rounds that began until then are in the healthy window, or are never to be. */
+  /** Rounds that started up to this time are in the healthy window, or are excluded from it permanently. */
   readonly learntUntilMs: number;
-  /** Since when the probe is slower than in its healthy window; undefined while it is not. */
+  /** Start of the period in which the probe is slower than its healthy window; undefined if it is not. */
   readonly slowSinceMs: number | undefined;
   readonly late: RequestTally;
   readonly failed: RequestTally;
   readonly failedInARowCount: number;
-  /** Since when every request has failed; undefined if one was answered in the last round. */
+  /** Start of the period in which every request has failed; undefined if one succeeded in the last round. */
   readonly unansweredSinceMs: number | undefined;
   readonly lastFailure: string | undefined;
   readonly measuredAtMs: number | undefined;
@@ -33,7 +33,7 @@ export type TrackInput = {
   readonly rates: LayerRates;
   readonly isProtected: boolean;
   readonly objective: ProbeSpec["objective"];
-  /** Whether a slowdown that began with this round would have no cause other than the node's processors. */
+  /** True if a slowdown starting in this round would have no cause other than the node's CPUs. */
   readonly lacksOtherCause: boolean;
 };
 
@@ -52,12 +52,12 @@ export const freshTrack: ProbeTrack = {
 
 const RECENT_ROUNDS = 60_000 / ROUND_MS;
 const FAILED_IN_A_ROW_MAX = 3;
-/** How many of a hundred requests have to be answered where no objective says so. */
+/** Required success rate of a probe without an objective. */
 const ANSWERED_PERCENT = 90;
-/** What has lasted through every hour of a day is how the service is now, unless its objective says otherwise. */
+/** A slowdown that lasts a full day becomes the new baseline, unless it misses the objective. */
 export const USUAL_AFTER_MS = 86_400_000;
 
-/** A slowdown of which nothing was answered for so long is not known to last. */
+/** A slowdown without any response for this long is closed. */
 export const FORGOTTEN_MS = 600_000;
 
 export const isUnansweredForLong = (track: ProbeTrack, atMs: number): boolean =>
@@ -65,7 +65,7 @@ export const isUnansweredForLong = (track: ProbeTrack, atMs: number): boolean =>
 
 export const isTrackSlow = (track: ProbeTrack): boolean => track.slowSinceMs !== undefined || track.late.isBroken;
 
-/** Forgets the requests, and keeps the verdicts until new requests have overturned them. */
+/** Clears the requests, and keeps the verdicts until new requests overturn them. */
 export function restartTrack(track: ProbeTrack): ProbeTrack {
   return {
     ...track,
@@ -116,7 +116,7 @@ function makeRound({ recent }: ProbeTrack, waited: readonly ProbeSample[], input
   };
 }
 
-/** A request that hangs or timed out took at least that long. That says something only of a service that is known to answer. */
+/** A pending or timed-out request gives a lower bound, which is meaningful only for a service that is known to respond. */
 function listWaited(track: ProbeTrack, samples: readonly ProbeSample[], atMs: number): readonly ProbeSample[] {
   const isKnown = (track.healthy?.roundsCount ?? 0) >= HEALTHY_ROUNDS_MIN && !isUnansweredForLong(track, atMs);
   // A hanging request may yet turn out to be a usual one of a service that always takes seconds.
@@ -145,7 +145,7 @@ function learnBefore(track: ProbeTrack, beforeMs: number, { objective }: TrackIn
   };
 }
 
-/** From when on rounds may hold the beginning of a slowdown, and so are not learnt until the next rounds have told. */
+/** Finds the time from which rounds may contain the onset of a slowdown. They are not learned until later rounds decide. */
 function findDoubtfulMs(recent: readonly ProbeRound[], newest: ProbeRound, healthy: HealthyWindow): number {
   if (isRaised(newest.latencyMs, healthy)) {
     return (recent.length === RECENT_ROUNDS ? recent[1]?.fromMs : undefined) ?? -Infinity;
@@ -175,7 +175,7 @@ function watchForEnd(track: ProbeTrack, newest: ProbeRound, input: TrackInput): 
     return ended;
   }
   if (hasSpedUp(recent, healthy)) {
-    // What is mild and passes belongs to the service's ups and downs. If it were never learnt, it would be told every time.
+    // Mild, transient slowness is normal variation. If it were never learned, it would be reported every time.
     const mildMs = Math.min(2 * healthy.latencyMs, input.objective?.latencyMs ?? Infinity);
     return { ...ended, healthy: recent.filter(({ latencyMs }) => latencyMs <= mildMs).reduce(learnRound, healthy) };
   }
@@ -184,7 +184,7 @@ function watchForEnd(track: ProbeTrack, newest: ProbeRound, input: TrackInput): 
     : track;
 }
 
-/** Takes in the requests of a round, of which there is at least one. */
+/** Applies the requests of a round, of which there is at least one. */
 export function stepTrack(before: ProbeTrack, input: TrackInput): ProbeTrack {
   const samples = input.samples.toSorted((one, other) => other.ageMs - one.ageMs);
   const ended = listCounted(samples);

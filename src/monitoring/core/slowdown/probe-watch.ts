@@ -1,4 +1,4 @@
-/** One round of one probe or Service: whether its samples count, and what its status is afterwards. */
+/** Per-round evaluation of one probe or Service: whether its samples count, and its resulting status. */
 import { type ProbeSpec } from "../../../api/monitoring.ts";
 import { type ProbeStatus } from "../../../api/monitoring-status.ts";
 import { type ProbeSample } from "../../api/prober-protocol.ts";
@@ -16,14 +16,14 @@ import { type RoundReading } from "./round-reading.ts";
 import { listSuspects } from "./slowness.ts";
 import { describeTrack } from "./track-status.ts";
 
-/** A request is given up after ten seconds, so a probe that runs has a sample in this time. */
+/** A request times out after ten seconds, so a running probe has a sample within this time. */
 const SILENT_MS = 20_000;
 
 function forgetUnanswered(track: ProbeTrack, atMs: number): ProbeTrack {
   return isUnansweredForLong(track, atMs) ? { ...track, recent: [], slowSinceMs: undefined, late: emptyTally } : track;
 }
 
-/** A move begins the healthy window anew, unless the probe was slow: a remedy that did not help is not the new normal. */
+/** A move resets the healthy window, unless the probe was slow: a remedy that did not help is not the new normal. */
 function prepare(track: ProbeTrack, { broken, round }: RoundReading): ProbeTrack {
   if (round.atMs - (track.measuredAtMs ?? round.atMs) > FORGOTTEN_MS) {
     return { ...restartTrack(track), slowSinceMs: undefined, late: emptyTally, measuredAtMs: undefined };
@@ -38,15 +38,15 @@ function prepare(track: ProbeTrack, { broken, round }: RoundReading): ProbeTrack
 
 function findSilence({ measuredAtMs = -Infinity }: ProbeTrack, atMs: number): string | undefined {
   return atMs - measuredAtMs > SILENT_MS
-    ? "the prober has no answer yet; if this lasts, read the log of its pod"
+    ? "the prober has no result yet; if this persists, check the log of its pod"
     : undefined;
 }
 
 type Seen = {
   readonly samples: readonly ProbeSample[] | undefined;
-  /** Why this one is not probed. */
+  /** The reason that this target is not probed. */
   readonly trouble?: string | undefined;
-  /** Whether a slowdown that began with this round would have no cause other than the node's processors. */
+  /** True if a slowdown starting in this round would have no cause other than the node's CPUs. */
   readonly lacksOtherCause?: boolean;
 };
 
@@ -58,7 +58,7 @@ export function watchProbe(
 ): { readonly track: ProbeTrack; readonly status: ProbeStatus } {
   const { round, spanMs, rates } = reading;
   const prepared = prepare(forgetUnanswered(before ?? freshTrack, round.atMs), reading);
-  // A probe that lacks its password has asked the guest nothing.
+  // A probe without its password has sent no request to the guest.
   const unasked = samples.find(({ failure }) => failure?.code === "NoCredentials")?.failure?.message;
   const hindrance = trouble ?? reading.trouble ?? unasked;
   const input = {

@@ -1,4 +1,4 @@
-/** Time that is lost because a thread is ready and has no processor. */
+/** Latency from run queue waits: a thread is runnable but has no CPU. */
 import { type Layer } from "../../../api/monitoring-status.ts";
 import { type ThreadLoad } from "./layer-costs.ts";
 import { type SideRole } from "./layer-rates.ts";
@@ -6,35 +6,35 @@ import { ROUND_MS } from "./monitoring-round.ts";
 import { layerOfOwnWork, pagesFactorOf, worksMore } from "./own-work.ts";
 import { type Comparison, growthOf, type TimePart } from "./time-parts.ts";
 
-/** A thread that runs less than this part of the time has too few turns for its waits to mean anything. */
+/** A thread that runs less than this fraction of the time is scheduled too rarely for its waits to be meaningful. */
 const RUN_MIN = 0.001;
 
-/** How many times longer work takes than it would with a processor of its own. */
+/** Factor by which work takes longer than on a dedicated CPU. */
 export const stretchOf = (thread: ThreadLoad | undefined): number =>
   thread === undefined ? 1 : 1 + thread.wait / Math.max(RUN_MIN, thread.run);
 
-/** How many times longer the same work takes than before; at least 1. */
+/** Factor by which the same work takes longer than before; at least 1. */
 export const slowingOf = (now: ThreadLoad | undefined, before: ThreadLoad | undefined): number =>
   now === undefined || before === undefined ? 1 : Math.max(1, stretchOf(now) / stretchOf(before));
 
-/** The work of neighbours comes and goes, so on a crowded node the waits for the same work vary by up to this factor. */
+/** The work of neighbours comes and goes, so on a contended node the waits for the same work vary by up to this factor. */
 const WAITS_SCATTER = 2;
 
-/** Whether one of QEMU's threads waits longer for the same work than the node's ups and downs explain. */
+/** Returns true if one of QEMU's threads waits longer for the same work than the node's normal variation explains. */
 export const waitsClearlyMore = ({ now, before }: Pick<Comparison, "now" | "before">): boolean =>
   (["vcpus", "mainLoop"] as const).some(
     (thread) => stretchOf(now[thread]) - 1 > WAITS_SCATTER * (stretchOf(before[thread]) - 1),
   );
 
-/** The part of the time that a thread waits more than before. More work brings more waiting, which is the work's and not counted. */
+/** Increase in a thread's wait fraction, excluding the wait that its additional work explains. */
 function excessWaitOf(now: ThreadLoad | undefined, before: ThreadLoad | undefined): number {
   return now === undefined || before === undefined ? 0 : growthOf(now.wait, now.run * (stretchOf(before) - 1));
 }
 
-/** The kernel counts a used-up limit as waiting too. This is the part of QEMU's added waiting that the limit explains. */
+/** The kernel counts throttling as waiting too. This is the part of QEMU's added waiting that the limit explains. */
 function limitedPartOf({ now, before }: Comparison): number {
   const throttled = growthOf(now.throttled, before.throttled);
-  // While the limit is used up all virtual processors stand still, and the kernel may count that time only once.
+  // Throttling stops all vCPUs, but the kernel may count that time only once.
   return throttled === 0 ? 0 : Math.min(1, (throttled * now.vcpusCount) / excessWaitOf(now.vcpus, before.vcpus));
 }
 
@@ -57,7 +57,9 @@ export function chargeQemuWait(comparison: Comparison, ms: number): readonly Tim
   ];
 }
 
-/** A node that is short of processors lets the guest wait as well. An engine that waits much more than the guest starves alone. */
+/**
+ * CPU contention on the node also delays the guest. An engine that waits much more than the guest is starved on its own.
+ */
 function layerOfEngineWait(comparison: Comparison): Layer | undefined {
   const { now, before } = comparison;
   if (!isQemuMeasured(comparison)) {
@@ -75,11 +77,11 @@ export function chargeEngineWait(comparison: Comparison, role: SideRole, ms: num
   return { layer: role === "primary" ? layerOfEngineWait(comparison) : "Engine", role, ms };
 }
 
-/** How much longer than before one of QEMU's threads waits for each of `perMs` requests. A request that hangs counts as one. */
+/** Added wait of one of QEMU's threads per request, at the rate `perMs`. A pending request counts as one. */
 export const waitedMsOf = ({ now, before }: Comparison, thread: "vcpus" | "mainLoop", perMs: number): number =>
   excessWaitOf(now[thread], before[thread]) / Math.max(perMs, 1 / Math.max(ROUND_MS, now.latencyMs));
 
-/** How much longer than before an engine waits for a processor in one checkpoint. */
+/** Added CPU wait of an engine per checkpoint. */
 export function starvedMsOf({ now, before }: Comparison, role: SideRole): number {
   const perMs = now.checkpoint?.perMs ?? 0;
   return perMs === 0 ? 0 : excessWaitOf(now[role].engine, before[role].engine) / perMs;

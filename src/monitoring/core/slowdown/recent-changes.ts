@@ -1,4 +1,4 @@
-/** What has changed around a guest lately. A slowdown names these as facts, never as its cause. */
+/** Log of recent changes around a guest. A slowdown lists them as facts, never as its cause. */
 import { type MeasuredSide, type MonitoringRound } from "./monitoring-round.ts";
 
 export type NotedChange = { readonly atMs: number; readonly says: string };
@@ -8,7 +8,7 @@ const KEPT_MAX = 16;
 const NEAR_MS = 60_000;
 const NAMED_MAX = 4;
 
-/** Such as `10:42 UTC`. */
+/** Formats a time like `10:42 UTC`. */
 export const writeUtcMinute = (timeMs: number): string => `${new Date(timeMs).toISOString().slice(11, 16)} UTC`;
 
 function compareNodes(before: MeasuredSide | undefined, now: MeasuredSide | undefined): readonly string[] {
@@ -18,7 +18,7 @@ function compareNodes(before: MeasuredSide | undefined, now: MeasuredSide | unde
   const { node, runningCount, resyncs } = now.node;
   const hasResyncBegun = resyncs !== undefined && resyncs.count > (before.node.resyncs?.count ?? Infinity);
   return [
-    ...(runningCount > before.node.runningCount ? [`another guest started on ${node}`] : []),
+    ...(runningCount > before.node.runningCount ? [`another VM started on ${node}`] : []),
     ...(hasResyncBegun ? [`a resync began on ${node}`] : []),
   ];
 }
@@ -27,10 +27,10 @@ function compareLimits(before: MeasuredSide | undefined, now: MeasuredSide | und
   const [old, fresh] = [before?.side.limit, now?.side.limit];
   return old === undefined || fresh === undefined || old.cores === fresh.cores
     ? []
-    : [`the guest's limit of processors became ${fresh.cores ?? "none"}`];
+    : [`the VM's CPU limit changed to ${fresh.cores ?? "none"}`];
 }
 
-/** `told` is what the figures do not show. */
+/** `told` lists the changes that the stats do not show. */
 export function noteChanges(
   noted: readonly NotedChange[],
   before: Sides | undefined,

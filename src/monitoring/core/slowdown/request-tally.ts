@@ -1,4 +1,4 @@
-/** Whether too many of the recent requests were bad: late for the objective, or failed. */
+/** Sliding count of bad requests (late for the objective, or failed), and whether they exceed the error budget. */
 import { ROUND_MS } from "./monitoring-round.ts";
 import { sumOf } from "./request-window.ts";
 
@@ -7,15 +7,15 @@ export type RequestTally = { readonly rounds: readonly Counted[]; readonly isBro
 
 export const emptyTally: RequestTally = { rounds: [], isBroken: false };
 
-/** Five minutes are 300 requests: with fewer, 99 % could not be told from 100 %. */
+/** Five minutes are 300 requests: with fewer, 99 % could not be distinguished from 100 %. */
 const ROUNDS_MAX = 300_000 / ROUND_MS;
 const REQUESTS_MIN = 300;
-/** Fewer bad requests, or all in one round, are a hiccup. */
+/** Fewer bad requests, or all in one round, are a transient spike. */
 const BAD_MIN = 3;
-/** So many rounds without one good request break any promise. */
+/** This many rounds without a good request violate any objective. */
 const OUTAGE_ROUNDS = 3;
 const GOOD_IN_A_ROW_MIN = 15;
-/** If so many bad requests were due and none came, chance is under 1 %. */
+/** If this many bad requests were expected and none occurred, the probability of coincidence is under 1 %. */
 const MISSING_BAD_MIN = 5;
 
 export const countRequests = (rounds: readonly Counted[]): number => sumOf(rounds.map(({ count }) => count));
@@ -51,7 +51,7 @@ export function tallyRound(tally: RequestTally, round: Counted, percent: number)
   if (!tally.isBroken) {
     return { rounds, isBroken: round.badCount > 0 && breaks(rounds, percent) };
   }
-  // What is mended is forgotten, or the next bad request would break the promise again.
+  // Drop the bad rounds on recovery, or the next bad request would violate the objective again.
   return isMended(rounds, percent)
     ? { rounds: rounds.slice(rounds.findLastIndex(({ badCount }) => badCount > 0) + 1), isBroken: false }
     : { rounds, isBroken: true };

@@ -1,4 +1,6 @@
-/** What a round means for all probes of a guest alike: the layers' rates, whether the guest has moved, whether samples count. */
+/**
+ * Round data that all probes of a guest share: the layers' rates, whether the guest has moved, and whether samples count.
+ */
 import { PATH_FIGURE } from "./layer-costs.ts";
 import { type LayerRates, measureRates, readSide, type SideReading } from "./layer-rates.ts";
 import { type MonitoringRound, type Probed, ROUND_MS } from "./monitoring-round.ts";
@@ -7,7 +9,7 @@ import { medianOf } from "./request-window.ts";
 
 export type RoundReading = {
   readonly round: Pick<MonitoringRound, "atMs" | "mode" | "primary" | "standby" | "isInSync">;
-  /** The last that each side's agent has answered. */
+  /** The last reading from each side's agent. */
   readonly sides: { readonly primary?: SideReading; readonly standby?: SideReading };
   readonly spanMs: number;
   readonly rates: LayerRates;
@@ -15,14 +17,14 @@ export type RoundReading = {
   readonly movedAtMs: number;
   /** `moved`: to another node or mode. `gap`: rounds are missing, or the clock was set. */
   readonly broken: "moved" | "gap" | undefined;
-  /** Why the samples of this round say nothing of the guest. */
+  /** The reason that this round's samples are unusable. */
   readonly trouble: string | undefined;
 };
 
-/** After a takeover caches are cold and connections catch up, which is nobody's slowdown. */
+/** After a takeover caches are cold and connections catch up, which is not a slowdown. */
 const SETTLING_MS = 30_000;
 const GAP_MS = 6 * ROUND_MS;
-/** A prober that waits for a processor for this part of the time measures mostly itself. */
+/** A prober that waits for a CPU for this fraction of the time measures mostly itself. */
 const PROBER_WAIT_MAX = 0.25;
 
 function findTrouble(probed: MonitoringRound["probed"], sinceMovedMs: number): string | undefined {
@@ -30,10 +32,10 @@ function findTrouble(probed: MonitoringRound["probed"], sinceMovedMs: number): s
     return probed.trouble;
   }
   if (sinceMovedMs >= 0 && sinceMovedMs < SETTLING_MS) {
-    return "the guest has just changed its node or its mode; there is a verdict again after 30 s";
+    return "the VM has just changed its node or its mode; evaluation resumes after 30 s";
   }
   return isStarved(probed.own)
-    ? "the prober itself waits for a processor; give its pod more processor time, or take work off its node"
+    ? "the prober itself is starved of CPU; give its pod more CPU, or reduce the load on its node"
     : undefined;
 }
 
@@ -50,7 +52,7 @@ function readLayers(last: RoundReading | undefined, round: MonitoringRound): Pic
       sides[role] = now;
     }
   }
-  // A full line delays most round trips. A prober that is late now and then delays a few, which the median leaves out.
+  // A saturated link delays most round trips. A prober that is late now and then delays a few, which the median leaves out.
   const pathMs = "trouble" in round.probed ? undefined : medianOf(round.probed.pathMs);
   return { sides, rates: pathMs === undefined ? rates : rates.set(PATH_FIGURE, pathMs) };
 }
@@ -58,9 +60,9 @@ function readLayers(last: RoundReading | undefined, round: MonitoringRound): Pic
 function findMove(last: RoundReading, { primary, mode }: MonitoringRound): string | undefined {
   const [from, to] = [last.sides.primary?.node, primary?.node.node];
   if (from !== undefined && to !== undefined && from !== to) {
-    return `the guest moved from ${from} to ${to}`;
+    return `the VM moved from ${from} to ${to}`;
   }
-  return last.round.mode === mode ? undefined : `the mode became ${mode}`;
+  return last.round.mode === mode ? undefined : `the mode changed to ${mode}`;
 }
 
 export function readRound(last: RoundReading | undefined, round: MonitoringRound): RoundReading {

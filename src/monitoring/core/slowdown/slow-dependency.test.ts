@@ -75,7 +75,7 @@ test("a dependency that is fast again is not blamed, though its slowdown has not
   expect([guest("ledger").slowdown.until, guest("orders").slowdown.shares]).toEqual([undefined, []]);
 });
 
-test("a dependency's hiccup is not blamed for a guest that has slowed by a larger factor", () => {
+test("a dependency's spike is not blamed for a guest that has slowed by a larger factor", () => {
   const ledger = new MadeUpGuest({ name: "ledger" }).live(120, { latencyMs: 200 }).live(5, { latencyMs: 500 });
   const orders = new MadeUpGuest({ dependsOn: [{ protectedVm: "ledger" }] }).live(120);
   orders.live(10, WAITING, (round) => ({ ...round, dependencies: { ledger: ledger.status } }));
@@ -84,14 +84,14 @@ test("a dependency's hiccup is not blamed for a guest that has slowed by a large
 
 test.each<[string, Circumstances, Circumstances, string]>([
   ["is busy by itself", { latencyMs: 200, vcpuRun: 0.9 }, WAITING, "GuestLoad"],
-  ["has lost far less, and much of that on its line", { latencyMs: 140, pathMs: 61 }, SLOW_DISK, "ClientLink"],
+  ["has lost far less, and much of that on its link", { latencyMs: 140, pathMs: 61 }, SLOW_DISK, "ClientLink"],
 ])("a slow dependency has no share of a guest that %s", (_, orders, ledger, layer) => {
   const { guest, live } = connect({ orders: "ledger", ledger: undefined });
   live(60, { orders, ledger });
   expect(guest("orders").slowdown.shares).toMatchObject([{ layer }]);
 });
 
-test("what a dependency loses to the same node is not charged to a guest that does not wait for processors", () => {
+test("what a dependency loses to the same node is not charged to a guest that does not wait for CPUs", () => {
   const { guest, live } = connect({ orders: "ledger", ledger: undefined });
   live(60, { orders: { latencyMs: 120 }, ledger: { latencyMs: 100, vcpuWait: 0.8, mainLoopWait: 0.16 } });
   expect([guest("ledger").slowdown.causes, guest("orders").slowdown.shares]).toEqual([["NodeProcessor"], []]);
@@ -139,7 +139,7 @@ test.each([{ a: "b", b: "a" }, { a: "b", b: "c", c: "a" }, { a: "a" }])("the cyc
   }
 });
 
-test("a Service that answers later is the cause", () => {
+test("a Service that responds more slowly is the cause", () => {
   const guest = new MadeUpGuest({ dependsOn: [{ service: "payments" }] })
     .live(120)
     .live(30, { ...WAITING, serviceMs: 230 });
@@ -147,7 +147,7 @@ test("a Service that answers later is the cause", () => {
   expect(guest.status.dependencies).toEqual([{ kind: "Service", name: "payments", state: "Slow", latencyMs: 230 }]);
 });
 
-test("dependencies that are not measured say why, and a slowdown says that they are not", () => {
+test("unmeasured dependencies have a reason, and a slowdown lists them as unmeasured", () => {
   const guest = new MadeUpGuest({
     dependsOn: [{ protectedVm: "constructor" }, { service: "payments" }],
     alter: (round) => ({ ...round, serviceTroubles: { payments: "there is no such Service" } }),

@@ -1,4 +1,4 @@
-/** What a guest's dependencies say, and which of them may have slowed the guest down. */
+/** Dependency analysis: the status of a guest's dependencies, and which of them may have slowed it down. */
 import {
   type DependencyStatus,
   type Layer,
@@ -16,11 +16,11 @@ export type SlowDependency = {
   /** The dependency, then what that one waits for, and so on. */
   readonly chain: readonly string[];
   readonly extraMs: number;
-  /** Where the last of the chain loses its time; undefined if that is not known. */
+  /** The cause at the end of the chain; undefined if unknown. */
   readonly cause: string | undefined;
   /** The layer of the dependency's own finding; undefined if it has none. */
   readonly layer?: Layer | undefined;
-  /** How many times longer it takes, while that is not yet declared a slowdown. */
+  /** Factor by which its latency has grown, while that is not yet declared a slowdown. */
   readonly undeclaredFactor?: number;
   /** The shares of that finding. */
   readonly shares?: Slowdown["shares"];
@@ -29,7 +29,7 @@ export type SlowDependency = {
 
 /** Onsets are known to a round, and the rounds of two guests do not end together. */
 const SAME_TIME_MS = 2 * ROUND_MS;
-/** Findings that are older are those of a guest that nobody measures any more. */
+/** Older findings belong to a guest that is no longer measured. */
 const STALE_MS = 60_000;
 const ARROW = " -> ";
 
@@ -46,12 +46,12 @@ function findingsOf(round: MonitoringRound, name: string): MonitoringStatus | un
   return status !== undefined && elapsedSince(Date.parse(status.at), round.atMs) <= STALE_MS ? status : undefined;
 }
 
-/** `nowMs` is the latency of the last seconds. A slowdown that fades keeps its finding, but delays nobody any more. */
+/** `nowMs` is the latency of the last seconds. A slowdown that fades keeps its finding, but no longer delays others. */
 function followSlowdown(name: string, slowdown: Slowdown, own: string, nowMs: number): SlowDependency | undefined {
   // A dependency without a healthy window was always as slow.
   const { causes, shares, latencyMs, healthyMs = latencyMs, remedy } = slowdown;
   const subject = shares.find(({ layer }) => layer === causes[0])?.subject;
-  // The way from the prober to the dependency is not the way from the guest.
+  // The prober's network path to the dependency differs from the guest's.
   const clientsMs = shares.find(({ layer }) => layer === "ClientLink")?.ms ?? 0;
   const found = {
     chain: [name],
@@ -64,21 +64,21 @@ function followSlowdown(name: string, slowdown: Slowdown, own: string, nowMs: nu
   return causes[0] === "Dependency" && subject !== undefined ? followChain(found, subject, own) : found;
 }
 
-/** `subject` is what the dependency says of its own dependencies. */
+/** `subject` is the dependency's own chain of dependencies. */
 function followChain(found: SlowDependency, subject: string, own: string): SlowDependency | undefined {
   const [names = "", ...cause] = subject.split(": ");
   const chain = [...found.chain, ...names.split(ARROW)];
   if (!chain.includes(own)) {
     return { ...found, chain, cause: cause.length === 0 ? undefined : cause.join(": ") };
   }
-  // Guests that wait for one another must agree on where the cycle ends, or all of them would change their minds in each round.
+  // Guests that wait for one another must agree on where the cycle ends, or their findings would flap in each round.
   const cycle = chain.slice(0, chain.indexOf(own));
   return cycle.every((other) => own < other)
     ? undefined
     : { ...found, chain: cycle, cause: undefined, remedy: undefined };
 }
 
-/** The finding of a new leader has no healthy latency, for want of the healthy figures. The probe's status still has that latency. */
+/** A new leader's finding has no healthy latency, because the baseline stats are lost. The probe's status still has it. */
 function recallHealthy(slowdown: Slowdown, probe: ProbeStatus | undefined): Slowdown {
   const recalled = { ...slowdown, healthyMs: slowdown.healthyMs ?? probe?.healthyMs };
   return isSlower(recalled) ? recalled : slowdown;
@@ -117,7 +117,7 @@ function askService(name: string, track: ProbeTrack | undefined, sinceMs: number
 const mayBeSibling = ({ layer }: SlowDependency, unmeasured: readonly Layer[]): boolean =>
   layer === undefined ? unmeasured.length > 0 : unmeasured.includes(layer);
 
-/** A dependency's time is a part of the guest's, so as the cause it has grown by the larger factor. Less may be a hiccup. */
+/** A dependency's time is a part of the guest's, so as the cause it has grown by the larger factor. Less may be a spike. */
 const mayBeHiccup = ({ undeclaredFactor = Infinity }: SlowDependency, factor: number): boolean =>
   undeclaredFactor < Math.min(2, factor);
 
@@ -142,7 +142,7 @@ export function findSlowDependency(
 
 const WORST_FIRST = ["Failing", "Slow", "Unknown", "Met"];
 
-/** A ProtectedVM is as well as its worst probe. */
+/** A ProtectedVM has the state of its worst probe. */
 export function describeProtectedVm(round: MonitoringRound, name: string): DependencyStatus {
   const [worst] = (findingsOf(round, name)?.probes ?? []).toSorted(
     (one, other) =>

@@ -1,4 +1,4 @@
-/** What is found of a slowdown in one round: the probe that suffers most, its shares, the sentence and the remedy. */
+/** Diagnosis of a slowdown in one round: the most affected probe, its shares, the message and the remedy. */
 import { type ProbeSpec } from "../../../api/monitoring.ts";
 import { type DependencyStatus, type Layer, type Slowdown } from "../../../api/monitoring-status.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
@@ -44,12 +44,12 @@ type Evidence = SlowProbe & {
   readonly sinceMs: number;
 };
 
-/** The figures of the first round are partly those of the time before, so it is left out as soon as two others are there. */
+/** The first round's stats partly predate the slowdown, so it is omitted once there are two others. */
 function joinSlowRounds(rounds: readonly ProbeRound[], sinceMs: number): RequestWindow {
   return joinRounds(rounds.length > 2 && (rounds[0]?.fromMs ?? 0) <= sinceMs ? rounds.slice(1) : rounds);
 }
 
-/** Rounds that are picked for being slow have the probe's bad luck in them, which no layer explains. So milder ones count too. */
+/** Selecting only slow rounds adds a bias that no layer explains, so milder ones count too. */
 function widen(slow: readonly ProbeRound[], all: readonly ProbeRound[], healthy: HealthyWindow): readonly ProbeRound[] {
   const raised = all.filter(({ latencyMs }) => isRaised(latencyMs, healthy));
   const isSlow = (rounds: readonly ProbeRound[]): boolean =>
@@ -80,7 +80,7 @@ function gatherEvidence(slow: SlowProbe, isNew: boolean): Evidence | undefined {
   return { ...slow, window, ...chooseMeasure(window, healthy, limitMs), sinceMs };
 }
 
-/** The objective may be missed before the slowdown stands out from the usual scatter: the healthy window is its measure even so. */
+/** The objective may be missed before the slowdown stands out from the noise. The healthy window is still its baseline. */
 function chooseMeasure(
   { latencyMs }: RequestWindow,
   usual: HealthyWindow | undefined,
@@ -122,8 +122,8 @@ function listShares(
 const SHARED_LAYERS: readonly Layer[] = ["NodeProcessor", "ReplicationLink", "Resync"];
 
 /**
- * What a dependency loses to the guest's own node or link is not the dependency's: there is one thing to mend. The link's part adds
- * to the link's share. The node's part is in that share already, which stretches all the time that a request spends in the guest.
+ * What a dependency loses to the guest's own node or link is not charged to it: there is one thing to fix. The link's part adds
+ * to the link's share. The node's part is in that share already, which scales all the time that a request spends in the guest.
  */
 function chargeDependency(dependency: SlowDependency | undefined, round: MonitoringRound): readonly TimePart[] {
   const { extraMs = 0, shares = [] } = dependency ?? {};
@@ -163,7 +163,7 @@ function explain(
   return { ...finding, says: writeSlowdown(round.name, finding, objective) };
 }
 
-/** Figures that are rounded one by one could make a part larger than the whole, as in "978 of the extra 977 ms". */
+/** Values that are rounded one by one could make a part larger than the whole, as in "978 of the extra 977 ms". */
 function roundTimes(
   { window, healthy }: Evidence,
   shares: Slowdown["shares"],
@@ -189,15 +189,16 @@ function listFacts(unmeasured: Layer[], changes: string[]): Pick<Slowdown, "unme
 }
 
 /**
- * A new leader knows the healthy latency but not the healthy figures. What its predecessor found with them holds while the latency
- * stays. A finding that was made without them is made anew in each round, because that of a dependency may have changed since.
+ * A new leader has the healthy latency but not the baseline stats. Its predecessor's finding stays valid while the
+ * latency is unchanged. A finding without a baseline is recomputed in each round, because that of a dependency may have
+ * changed.
  */
 function stillHolds(lasting: Slowdown | undefined, { latencyMs }: RequestWindow): boolean {
   const [low = 0, high = 0] = [latencyMs, lasting?.latencyMs ?? 0].toSorted((one, other) => one - other);
   return lasting?.healthyMs !== undefined && gradeSlowness(high, low) < 1;
 }
 
-/** The finding for the probes that are slow; the lasting one if this round adds nothing to it. */
+/** The finding for the probes that are slow; the ongoing one if this round adds nothing to it. */
 export function findSlowdown(slow: readonly SlowProbe[], context: SlowdownContext): Slowdown | undefined {
   const { lasting } = context;
   const [worst] = slow

@@ -1,4 +1,4 @@
-/** A slowdown in sentences. */
+/** User-facing messages for a slowdown. */
 import { type Layer, type Slowdown } from "../../../api/monitoring-status.ts";
 import { type LayerShare } from "./attribution.ts";
 import { type SideRole } from "./layer-rates.ts";
@@ -13,7 +13,9 @@ export const nodeNameOf = (round: MonitoringRound, role: SideRole): string =>
 /** Whole milliseconds, and tenths below ten. */
 export const writeMs = (ms: number): string => String(ms < 10 ? Math.round(10 * ms) / 10 : Math.round(ms));
 
-/** Which one of its layer a share is, such as `volume orders-data on node-a`. */
+/**
+ * Names the component of a share, such as `volume orders-data on node-a`. Subjects of shared layers are stored and compared.
+ */
 export function nameSubject({ layer, role = "primary", disk = "" }: LayerShare, round: MonitoringRound): string {
   const [primary, standby] = [nodeNameOf(round, "primary"), nodeNameOf(round, "standby")];
   const volume = (side: SideRole): string =>
@@ -21,9 +23,9 @@ export function nameSubject({ layer, role = "primary", disk = "" }: LayerShare, 
   const subjects: Record<Layer, string> = {
     ClientLink: `the network between the clients and ${primary}`,
     Dependency: "a dependency",
-    GuestLoad: `the own work of ${round.name}`,
+    GuestLoad: `the workload of ${round.name}`,
     GuestMemory: `the memory that ${round.name} changes`,
-    ProcessorLimit: `the processor limit of ${round.name}`,
+    ProcessorLimit: `the CPU limit of ${round.name}`,
     NodeProcessor: `the processors of ${primary}`,
     Engine: `the engine on ${nodeNameOf(round, role)}`,
     Disk: volume("primary"),
@@ -42,11 +44,11 @@ const PREDICATES: Record<Layer, (subject: string) => string> = {
     const waits = `waits for ${chain.replaceAll(" -> ", ", which waits for ")}`;
     return cause.length === 0 ? `${waits}, which is slow itself` : `${waits}, which is slowed by ${cause.join(": ")}`;
   },
-  GuestLoad: (subject) => `waits behind ${subject}, which keeps its processors busy`,
+  GuestLoad: (subject) => `waits behind ${subject}, which keeps its vCPUs busy`,
   GuestMemory: (subject) => `the cost of ${subject}, which checkpoints have to copy`,
   ProcessorLimit: (subject) => `waits because ${subject} is used up`,
-  NodeProcessor: (subject) => `waits for ${subject}, which other work takes`,
-  Engine: (subject) => `checkpoints that are late because ${subject} waits for a processor`,
+  NodeProcessor: (subject) => `waits for ${subject}, which other workloads are using`,
+  Engine: (subject) => `checkpoints that are late because ${subject} waits for a CPU`,
   Disk: (subject) => `disk requests of ${subject}`,
   StandbyDisk: (subject) => `waits for the standby's ${subject}`,
   ReplicationLink: (subject) => `waits for ${subject}`,
@@ -69,10 +71,10 @@ function writeCauses(finding: Finding): string {
     return `${named.join(", and ")}.${missing}`;
   }
   if (2 * unexplainedMs < sharedMsOf(finding)) {
-    return `Cause unknown: the figures prove none. At most ${named.join("")}.${missing}`;
+    return `Cause unknown: the metrics are inconclusive. At most ${named.join("")}.${missing}`;
   }
   const rest = `Cause unknown: ${writeMs(unexplainedMs)} of ${whole} are not explained by anything`;
-  return missing === "" ? `${rest} outside the guest; look at the application.` : `${rest} that is measured.${missing}`;
+  return missing === "" ? `${rest} outside the VM; check the application.` : `${rest} that is measured.${missing}`;
 }
 
 /** `objective` is the probe's. `isOccasional`: the mean is fine, and only some requests are late. */
@@ -87,12 +89,12 @@ export function writeSlowdown(
     healthyMs === undefined
       ? objective === undefined
         ? ""
-        : `, and its objective is ${objective.latencyMs}`
+        : `, and its SLO is ${objective.latencyMs}`
       : ` instead of ${writeMs(healthyMs)}`;
   const said =
     objective?.isOccasional === true
       ? `${opening} too many requests take over ${objective.latencyMs} ms, though the mean is ${writeMs(latencyMs)}. ` +
-        "Cause unknown: means do not show what delays single requests."
+        "Cause unknown: averages do not show what delays single requests."
       : `${opening} ${writeMs(latencyMs)} ms${against}. ${writeCauses(finding)}`;
   return [said, ...changes.map((change) => `${change}.`)].join(" ").slice(0, 1_024);
 }

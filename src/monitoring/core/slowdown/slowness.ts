@@ -1,33 +1,36 @@
-/** When a probe has become slower than it usually is, and when that is over. Rounds are given oldest first. */
+/**
+ * Slowdown detection: finds when a probe becomes slower than its baseline, and when it recovers. Rounds are given
+ * oldest first.
+ */
 import { type HealthyWindow } from "./healthy-window.ts";
 import { ROUND_MS } from "./monitoring-round.ts";
 import { mayBeBurst } from "./node-bursts.ts";
 import { gradeSlowness, medianOf, poolRequests, type ProbeRound, sumOf, trimmedMeanOf } from "./request-window.ts";
 
-/** More than a round and a half: what is shorter is a hiccup, however slow it is. */
+/** A round and a half: anything shorter is a spike, however slow. */
 const LASTING_MS = 7_500;
-/** What only just is a slowdown has to last longer, because chance gets that far more often. */
+/** A marginal slowdown has to last longer, because noise reaches that level more often. */
 const MILD_LASTING_MS = 12_000;
-/** What may be a burst of the neighbours has to last so long, or be as much slower as it is shorter. */
+/** A possible burst of the neighbours has to last this long, or be proportionally slower. */
 const BURST_MS = 60_000;
 /** One stall holds up only one request of a probe, and the next one may wait while the guest catches up. */
 const SLOW_REQUESTS_MIN = 3;
 /** Catching up does not take so long, so a second request of this length has met a second stall. */
 const STALL_MS = 2_000;
-/** So many rounds tell that requests are slow even if only some of them are. */
+/** This many rounds establish a slowdown even if only some requests are slow. */
 const PATIENT_ROUNDS = 6;
 /** In standard errors. There are 17,280 rounds in a day, and latencies have longer tails than a normal distribution. */
 const SCATTER_TIMES = 6;
 /** In standard deviations. The load of neighbours comes and goes within minutes, so more rounds do not average it away. */
 const DRIFT_TIMES = 4;
-/** A slowdown ends further down than it begins, so that a service near the line does not cross it again and again. */
+/** Hysteresis: a slowdown ends at a lower level than it starts, so that a service near the threshold does not flap. */
 const ENDING_GRADE = 0.75;
 const ENDING_ROUNDS = 6;
 
 export const isSlowRound = (round: ProbeRound, healthy: HealthyWindow): boolean =>
   gradeSlowness(round.latencyMs, healthy.latencyMs) >= 1;
 
-/** Whether a time is at least half of the way to a slowdown. */
+/** Returns true if a latency is at least halfway to the slowdown threshold. */
 export const isRaised = (ms: number, healthy: HealthyWindow): boolean => gradeSlowness(ms, healthy.latencyMs) >= 0.5;
 
 /** The newest rounds as far back as they are slower than usual; none if not one of them is slow. */
@@ -38,7 +41,7 @@ export function listSuspects(rounds: readonly ProbeRound[], healthy: HealthyWind
 
 /**
  * The request from which on the times are nearer to their new level than to the healthy one: the change point by cumulative sums.
- * Latencies scatter by factors, so their logarithms are summed.
+ * Latencies vary by factors, so their logarithms are summed.
  */
 function findChange(requestsMs: readonly number[], healthy: HealthyWindow): number {
   const steps = requestsMs.map((ms) => Math.log((ms + 1) / (healthy.latencyMs + 1)));
@@ -54,7 +57,7 @@ function findChange(requestsMs: readonly number[], healthy: HealthyWindow): numb
   return changeAt === 0 ? 0 : changeAt + findChange(requestsMs.slice(changeAt), healthy);
 }
 
-/** A probe asks one request after the other, so the worst slowdowns have the fewest requests. */
+/** A probe sends one request after the other, so the worst slowdowns have the fewest requests. */
 function hasEnoughSlow(requestsMs: readonly number[], healthy: HealthyWindow): boolean {
   const slowMs = requestsMs.filter((ms) => gradeSlowness(ms, healthy.latencyMs) >= 1);
   const stalledCount = slowMs.filter((ms) => ms - healthy.latencyMs >= STALL_MS).length;
@@ -75,13 +78,13 @@ function isClearlySlow(requestsMs: readonly number[], lastedMs: number, healthy:
   );
 }
 
-/** Whether the requests have lost as much time as a slowdown of a whole minute does. */
+/** Returns true if the requests have lost as much time as in a slowdown of a full minute. */
 const outweighsBurst = (requestsMs: readonly number[], lastedMs: number, healthy: HealthyWindow): boolean =>
   lastedMs * gradeSlowness(trimmedMeanOf(requestsMs), healthy.latencyMs) >= BURST_MS;
 
 /**
- * When the suspects' slowdown began; undefined if they are none. The less they stand out from the usual, the longer it takes.
- * `lacksOtherCause`: the figures are known to prove no cause other than the node's processors.
+ * Finds the start of the slowdown in the suspect rounds; undefined if there is none. The milder it is, the longer
+ * detection takes. `lacksOtherCause`: the stats show no cause other than the node's CPUs.
  */
 export function findOnset(
   suspects: readonly ProbeRound[],

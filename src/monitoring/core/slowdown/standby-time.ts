@@ -1,4 +1,4 @@
-/** Why the standby's word comes later: its engine, its disk, or the link. */
+/** Attribution of a late acknowledgement to the standby's engine, its disk, or the link. */
 import { type Layer } from "../../../api/monitoring-status.ts";
 import { type LayerCosts } from "./layer-costs.ts";
 import { type Comparison, growthOf, type TimePart } from "./time-parts.ts";
@@ -8,10 +8,10 @@ function countResyncs({ primary, standby }: LayerCosts): number | undefined {
   return counts.length === 0 ? undefined : Math.max(...counts);
 }
 
-/** Whether a whole copy that did not run before ran for at least half of the window. */
+/** Returns true if a full copy that did not run before ran for at least half of the window. */
 const isResyncing = ({ now, before }: Comparison): boolean => growthOf(countResyncs(now), countResyncs(before)) >= 0.5;
 
-/** A whole copy takes what the link gives, so a link that is full during one is full of it. */
+/** A full copy uses all available bandwidth, so it is the cause of any saturation while it runs. */
 function layerOfLink(comparison: Comparison): Layer | undefined {
   if (countResyncs(comparison.now) === undefined) {
     return undefined;
@@ -21,14 +21,14 @@ function layerOfLink(comparison: Comparison): Layer | undefined {
 
 export const chargeLink = (comparison: Comparison, ms: number): TimePart => ({ layer: layerOfLink(comparison), ms });
 
-/** Whether everything but the link that can delay the standby's word is measured, so that the rest is the link's. */
+/** Returns true if every other source of acknowledgement delay is measured, so that the remainder is due to the link. */
 export const isRestTheLinks = ({ now, before }: Comparison): boolean =>
   [now, before].every(
     ({ primary, standby }) =>
       primary.engine !== undefined && standby.engine !== undefined && standby.disks !== undefined,
   );
 
-/** A disk that works for so much of the time has a backlog. */
+/** Utilization above which a disk has a backlog. */
 const BACKLOGGED = 0.5;
 
 /**

@@ -1,4 +1,4 @@
-/** What the status says of a probe, and what a new leader of the operator can take from there. */
+/** Conversion of a probe's state to its status, and back for a new operator leader. */
 import { type ProbeSpec } from "../../../api/monitoring.ts";
 import { type ProbeStatus, type Slowdown } from "../../../api/monitoring-status.ts";
 import { HEALTHY_ROUNDS_MIN, startHealthy } from "./healthy-window.ts";
@@ -6,18 +6,18 @@ import { freshTrack, type ProbeTrack } from "./probe-track.ts";
 import { countBad, countRequests } from "./request-tally.ts";
 import { gradeSlowness, poolRequests, trimmedMeanOf } from "./request-window.ts";
 
-/** Tenths are all that a measured millisecond or percent is worth. */
+/** Measured milliseconds and percentages are only accurate to a tenth. */
 export const toTenths = (value: number): number => Math.round(10 * value) / 10;
 
 /** The time that a slowdown's shares add up to: its extra time, or all of it without a healthy window. */
 export const sharedMsOf = ({ latencyMs, healthyMs = 0 }: Pick<Slowdown, "latencyMs" | "healthyMs">): number =>
   toTenths(Math.max(0, latencyMs - healthyMs));
 
-/** The mean of the last ten seconds; undefined if nothing was answered. */
+/** The mean of the last ten seconds; undefined without responses. */
 export const latestMsOf = ({ recent }: ProbeTrack): number | undefined =>
   recent.length === 0 ? undefined : trimmedMeanOf(poolRequests(recent.slice(-2)));
 
-/** How many of the recent requests were answered in time, in percent. */
+/** Percentage of recent requests that succeeded in time. */
 export function withinPercentOf({ late, failed }: ProbeTrack): number | undefined {
   const share = ({ rounds }: ProbeTrack["late"]): number => 1 - countBad(rounds) / Math.max(1, countRequests(rounds));
   return failed.rounds.length === 0 ? undefined : toTenths(100 * share(late) * share(failed));
@@ -34,7 +34,7 @@ function describeFigures(track: ProbeTrack, objective: ProbeSpec["objective"]): 
   };
 }
 
-/** `trouble` says why the probe is not measured now. Where there is an objective, only the objective makes a probe Slow. */
+/** `trouble` explains why the probe is not measured now. Where there is an objective, only the objective makes a probe Slow. */
 export function describeTrack(
   { name, objective }: Pick<ProbeSpec, "name" | "objective">,
   track: ProbeTrack,
@@ -52,9 +52,9 @@ export function describeTrack(
 }
 
 function judgeAnswers(track: ProbeTrack, objective: ProbeSpec["objective"]): Pick<ProbeStatus, "state" | "trouble"> {
-  // One or two failures are too few to call a probe failing, but without any answer it is not in time either.
+  // One or two failures are too few to call a probe failing, but without any response it is not in time either.
   if (track.recent.length === 0 && track.failedInARowCount > 0) {
-    return { state: "Unknown", trouble: `its first requests have failed: ${track.lastFailure ?? "no answer"}` };
+    return { state: "Unknown", trouble: `its first requests have failed: ${track.lastFailure ?? "no response"}` };
   }
   const isSlow = objective === undefined ? track.slowSinceMs !== undefined : track.late.isBroken;
   return { state: isSlow ? "Slow" : "Met" };
@@ -69,7 +69,7 @@ function resumeSlowness(probe: ProbeStatus, lasting: Slowdown | undefined): Pick
   };
 }
 
-/** The status has the healthy latency, but not the figures of the layers that went with it. */
+/** The status has the healthy latency, but not the stats of the layers that went with it. */
 export function resumeTrack(probe: ProbeStatus, lasting: Slowdown | undefined, atMs: number): ProbeTrack {
   const { healthyMs, roundTripsCount = 1, state } = probe;
   const usual = { latencyMs: healthyMs ?? 0, roundTripsCount, probesPerMs: 0, rates: new Map<string, number>() };
@@ -83,6 +83,6 @@ export function resumeTrack(probe: ProbeStatus, lasting: Slowdown | undefined, a
   };
 }
 
-/** Whether the last requests of a probe took 15 ms and 40 % longer than usual. */
+/** Returns true if the last requests of a probe took 15 ms and 40 % longer than usual. */
 export const isSlower = ({ latencyMs, healthyMs }: Pick<ProbeStatus, "latencyMs" | "healthyMs">): boolean =>
   latencyMs !== undefined && healthyMs !== undefined && gradeSlowness(latencyMs, healthyMs) >= 1;

@@ -1,4 +1,4 @@
-/** What a guest has used between two rounds. */
+/** Resource usage of a guest between two rounds. */
 import { type MonitoringStatus } from "../../../api/monitoring-status.ts";
 import { type SideStats } from "../../api/node-stats.ts";
 import { type MeasuredSide, type MonitoringRound } from "./monitoring-round.ts";
@@ -12,15 +12,15 @@ export type UsageWindow = {
   readonly ms: number;
   readonly vcpusCount: number;
   readonly limitCores: number | undefined;
-  /** How many virtual processors ran or waited to run, on average. */
+  /** Mean number of vCPUs that were running or runnable. */
   readonly wantedVcpus: number;
   readonly runMs: number;
   readonly throttledMs: number;
-  /** How long output was held, on average; 0 if none was. */
+  /** Mean output buffering delay; 0 without output. */
   readonly holdMs: number;
 };
 
-/** Undefined if the totals do not continue those before, if processors are not measured, or if too much time lies between. */
+/** Undefined after a counter reset, without vCPU stats, or if the readings are too far apart. */
 export function measureUsage(before: MeasuredSide, now: MeasuredSide): UsageWindow | undefined {
   const ms = now.node.atMs - before.node.atMs;
   const { vcpus, limit } = now.side;
@@ -55,7 +55,9 @@ const measureMeanHold = ({ hold: before }: SideStats, { hold: now }: SideStats):
     ? 0
     : Math.max(0, now.ms - before.ms) / (now.count - before.count);
 
-/** Whether a probe misses its objective, and each late request of this round would have been in time had no output been held. */
+/**
+ * Returns true if a probe misses its objective, and each late request of this round was late only due to output buffering.
+ */
 export function isHeldOverObjective(
   { mode, spec, probed }: MonitoringRound,
   status: MonitoringStatus,

@@ -15,7 +15,7 @@ const spec = monitoring.parse({ probes: [{ name: "web", port: 80, http: {}, obje
 
 type Load = { readonly run?: number; readonly wait?: number; readonly throttled?: number; readonly requestMs?: number };
 
-/** A guest with four processors whose output is held for 20 ms, and a leader that records it. */
+/** A guest with four vCPUs whose output is held for 20 ms, and a leader that records it. */
 class Guest {
   record = resumeUsage(undefined);
   totals = { runMs: 0, waitMs: 0, throttledMs: 0, holdsCount: 0 };
@@ -93,7 +93,7 @@ class Guest {
   }
 }
 
-test("a day has what the guest ran, wanted and was refused, in a form that the API takes", () => {
+test("a day has the guest's CPU time, demand and throttling, in a form that the API accepts", () => {
   const guest = new Guest("2026-03-02T08:00:00Z");
   guest.live(60, { run: 1, wait: 0.5, throttled: 0.2 });
   const usage = guest.list();
@@ -147,7 +147,7 @@ test.each([
   expect(guest.list()).toMatchObject([{ busySeconds: 1_190, busiestHourVcpus: 1 }]);
 });
 
-test("time in which the agent was silent is not measured", () => {
+test("time in which the agent was unreachable is not measured", () => {
   const guest = new Guest("2026-03-02T08:00:00Z");
   guest.live(10);
   guest.list();
@@ -155,7 +155,7 @@ test("time in which the agent was silent is not measured", () => {
   expect(guest.list()).toMatchObject([{ minutesCount: 20 }]);
 });
 
-test("a day begins anew when the guest has another size", () => {
+test("a day is reset when the guest is resized", () => {
   const guest = new Guest("2026-03-02T08:00:00Z");
   guest.live(10, { run: 4 });
   Object.assign(guest.side, { instance: "2", vcpusCount: 5 });
@@ -163,7 +163,7 @@ test("a day begins anew when the guest has another size", () => {
   expect(guest.list()).toMatchObject([{ vcpusCount: 5, minutesCount: 5, busiestHourVcpus: 1 }]);
 });
 
-test("a new leader goes on with the day, and a slowdown that both leaders saw is counted once", () => {
+test("a new leader continues the day, and a slowdown that both leaders saw is counted once", () => {
   const guest = new Guest("2026-03-02T08:00:00Z");
   guest.beginSlowdown("Disk");
   guest.live(10.1, { run: 3 });

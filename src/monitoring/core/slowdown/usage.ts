@@ -1,8 +1,8 @@
 /**
- * What a guest has used, day by day in UTC, added up from the rounds. advice.ts reads the days.
+ * Daily resource usage of a guest (UTC), accumulated from the rounds. advice.ts reads it.
  *
- * The figures of a round are totals, so two rounds make a window. Where the totals have begun anew, after a change of sides or with
- * another QEMU, and where rounds are missing, the time counts as not measured. A new leader goes on from the days in the status.
+ * A round's stats are totals, so two rounds define a window. Time counts as unmeasured where rounds are missing or the
+ * totals were reset by a role change or a new QEMU. A new leader continues from the days in the status.
  */
 import { type Layer, type MonitoringStatus, USAGE_DAYS_MAX, type UsageDay } from "../../../api/monitoring-status.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
@@ -11,7 +11,7 @@ import { isHeldOverObjective, measureUsage, type UsageWindow, WINDOW_MS_MIN } fr
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
-/** The 99th percentile of an hour is what the guest wanted for at least this long. */
+/** The 99th percentile of an hour is the demand that the guest sustained for at least this long. */
 const PEAK_MS = HOUR_MS / 100;
 /** Each new list is a write of the status, and a new leader loses what came after the last list. */
 const LIST_EVERY_MS = 10 * 60_000;
@@ -24,7 +24,7 @@ export type UsageRecord = {
   readonly days: readonly UsageDay[];
   readonly listed: readonly UsageDay[];
   readonly listedAtMs?: number | undefined;
-  /** When the round before was taken. */
+  /** Time of the previous round. */
   readonly atMs?: number | undefined;
   /** The totals with which the next window begins. */
   readonly before?: MeasuredSide | undefined;
@@ -33,13 +33,13 @@ export type UsageRecord = {
   readonly lasting?: LastingSlowdown | undefined;
 };
 
-/** The record that goes on from `status.monitoring.usage`. */
+/** Restores a record from `status.monitoring.usage`. */
 export const resumeUsage = (days: readonly UsageDay[] = []): UsageRecord => ({ days, listed: days, peaks: [] });
 
 /** The days for the status, the latest first. They change every ten minutes at most. */
 export const listUsageDays = ({ listed }: UsageRecord): UsageDay[] => [...listed];
 
-/** `status` is what was found of the same round. */
+/** `status` has the findings of the same round. */
 export function recordUsage(record: UsageRecord, round: MonitoringRound, status: MonitoringStatus): UsageRecord {
   const counted = countSlowdown(addWindow(passTime(record, round.atMs), round, status), round.atMs, status);
   const { listedAtMs = round.atMs } = counted;
@@ -75,7 +75,7 @@ function addWindow(record: UsageRecord, round: MonitoringRound, status: Monitori
   }
   const day = usageDayOf(round.atMs);
   const known = record.days.find((each) => each.day === day);
-  // What a guest of another size has used says nothing about this one, so the day begins anew.
+  // Usage at a different size does not apply to the current size, so the day is reset.
   const isSameSize = known?.vcpusCount === window.vcpusCount && known.limitCores === window.limitCores;
   const peaks = addPeak(isSameSize ? record.peaks : [], window);
   const heldMs = isHeldOverObjective(round, status, window) ? window.ms : 0;
