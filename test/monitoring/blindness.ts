@@ -1,4 +1,4 @@
-/** Takes the figures of one layer out of a round: those that show the layer itself, not those that show its symptoms elsewhere. */
+/** Ablations: remove one layer's own stats from a round, but not those that show its symptoms elsewhere. */
 import { type Layer } from "../../src/api/monitoring-status.ts";
 import { type SideStats } from "../../src/monitoring/api/node-stats.ts";
 import { type MeasuredSide, type MonitoringRound } from "../../src/monitoring/core/slowdown/monitoring-round.ts";

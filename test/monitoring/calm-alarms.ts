@@ -1,10 +1,10 @@
-/** The alarms of a time in which nothing was injected, each with what the probe's requests really took. */
+/** Alarms during a control period, in which nothing was injected, each with the probe's actual latency. */
 import { type MonitorEffect } from "../../src/monitoring/core/slowdown/guest-monitor.ts";
 import { gradeSlowness, medianOf, sumOf } from "../../src/monitoring/core/slowdown/request-window.ts";
 import { type Machine, type RecordedRound, type Recording } from "./lab/recording.ts";
 import { collectRounds, replayRounds } from "./replay.ts";
 
-/** What would have been an event. */
+/** A finding that would have been an event. */
 export type Alarm = {
   readonly says: string;
   /** The first layer that it blames, `unknown`, or `failing`. */
@@ -15,7 +15,7 @@ export type Alarm = {
   readonly aroundMs: number;
   /** Their median over the whole time. */
   readonly usualMs: number;
-  /** Whether that minute was 15 ms and 40 % slower: a slowdown that nobody injected. Otherwise the alarm is false. */
+  /** True if that minute was 15 ms and 40 % slower: a slowdown that nobody injected. Otherwise the alarm is false. */
   readonly isReal: boolean;
 };
 

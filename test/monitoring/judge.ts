@@ -1,4 +1,6 @@
-/** Was the cause that was injected named? Is nobody blamed without its figures? Is there silence when nothing was injected? */
+/**
+ * Evaluation of the diagnosis: it must name the injected cause, blame no layer without its stats, and raise no false alarm.
+ */
 import { type Slowdown } from "../../src/api/monitoring-status.ts";
 import { ROUND_MS } from "../../src/monitoring/core/slowdown/monitoring-round.ts";
 import { gradeSlowness, trimmedMeanOf } from "../../src/monitoring/core/slowdown/request-window.ts";
@@ -8,38 +10,40 @@ import { type Calm, judgeCalm } from "./calm-alarms.ts";
 import { type GuestRound, type Machine, type Mark, type RecordedRound, type Recording } from "./lab/recording.ts";
 import { collectRounds, type ReplayedRound, replayRounds } from "./replay.ts";
 
-/** `unseen`: the injection began no slowdown that lasted to its end. Where `unknown` is expected, a slowdown without a cause is `right`. */
+/** `unseen`: the injection caused no slowdown that lasted to its end. Where `unknown` is expected, no cause is `right`. */
 export type Outcome = "right" | "unknown" | "unseen" | "wrong";
 
 export type JudgedRun = Pick<Mark, "cause" | "strength" | "expected"> & {
   readonly machine: Machine;
-  /** The mean of the users' own requests; Infinity if none was answered. */
+  /** The mean of the users' own requests; Infinity if none succeeded. */
   readonly healthyMs: number;
   readonly injectedMs: number;
   readonly isFelt: boolean;
-  /** Whether the probe's answered requests were as much slower. They are fewer than the users', and may have had more luck. */
+  /**
+   * True if the probe's successful requests slowed as much. They are fewer than the users', so they may differ by chance.
+   */
   readonly isFeltByProbe: boolean;
   /** The finding when the cause is taken away. */
   readonly slowdown: Slowdown | undefined;
   readonly outcome: Outcome;
-  /** Of the first finding, which the event carries. */
+  /** The outcome of the first finding, which the event carries. */
   readonly firstOutcome: Outcome;
   /** The slowdowns that were declared before the injection. */
   readonly early: readonly Slowdown[];
-  /** The last finding that named a cause although the guilty layer's figures were missing. */
+  /** The last finding that named a cause although the injected layer's stats were missing. */
   readonly blamedBlind: Slowdown | undefined;
 };
 
 export type Judgement = {
   readonly runs: readonly JudgedRun[];
   readonly calms: readonly Calm[];
-  /** The runs that lack one of their three marks, and so cannot be judged. */
+  /** The runs that lack one of their three marks, and so cannot be evaluated. */
   readonly broken: readonly Pick<Mark, "cause" | "strength">[];
 };
 
 /** The cause of runs in which nothing is injected. */
 const NO_CAUSE = "none";
-/** A cause takes so long to be felt in full, and to fade. */
+/** Time for a cause to take full effect, and to fade. */
 const SETTLE_MS = 3_000;
 /** The round that ends a run may end so much after its mark. */
 const LATE_MS = 1_000;
@@ -136,7 +140,7 @@ function judgeRun({ head }: Recording, rounds: readonly RecordedRound[], run: Ru
   };
 }
 
-/** A recording without marks is calm from end to end. */
+/** A recording without marks is a control period from end to end. */
 export function judgeRecording(recording: Recording): Judgement {
   const rounds = recording.entries.filter((entry) => entry.kind === "round");
   if (rounds.length === recording.entries.length) {
@@ -157,15 +161,15 @@ export function judgeRecording(recording: Recording): Judgement {
 export type Score = Readonly<Record<Outcome, number>> & {
   readonly runsCount: number;
   readonly feltCount: number;
-  /** Of the runs in which a cause was named, the part in which it was the right one; undefined if none was named. */
+  /** Fraction of the runs with a named cause in which it was right; undefined if none was named. */
   readonly precision: number | undefined;
-  /** Of the runs that were felt, the part with the right answer; undefined if none was felt. */
+  /** Fraction of the noticeable runs with the right diagnosis; undefined if there is none. */
   readonly recall: number | undefined;
   readonly points: number;
   readonly blamedBlindCount: number;
 };
 
-/** Only runs that users felt count. */
+/** Only runs that users would notice count. */
 export function scoreRuns(runs: readonly JudgedRun[]): Score {
   const felt = runs.filter(({ isFelt }) => isFelt);
   const count = (wanted: Outcome): number => felt.filter(({ outcome }) => outcome === wanted).length;

@@ -1,4 +1,6 @@
-/** A guest whose figures are made up, for tests of the monitor's rules. Tests say what is different from a healthy day. */
+/**
+ * A guest with synthetic stats, for tests of the monitor's rules. Tests specify only the differences from a healthy state.
+ */
 import { monitoring } from "../../src/api/monitoring.ts";
 import { type MonitoringStatus, monitoringStatus, type Slowdown } from "../../src/api/monitoring-status.ts";
 import { type ProbeSample } from "../../src/monitoring/api/prober-protocol.ts";
@@ -10,9 +12,11 @@ import {
 } from "../../src/monitoring/core/slowdown/monitoring-round.ts";
 import { present } from "../../src/lib/assert.ts";
 
-/** A request takes 40 ms: 1 on its way, 14 held, three disk requests of 3, and 16 of computing. Threads are parts of the time. */
+/**
+ * A request takes 40 ms: 1 network, 14 buffered, three disk requests of 3, and 16 of computing. Thread values are fractions.
+ */
 const HEALTHY = {
-  /** Of each request, or of the five requests of a round; undefined is a refused one. */
+  /** Latency of each request, or of the five requests of a round; undefined is a refused one. */
   latencyMs: 40 as number | readonly (number | undefined)[],
   roundTripsCount: 1,
   serviceMs: 2,

@@ -13,7 +13,7 @@ function judgeFile(path: string): Judgement {
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error);
     process.stderr.write(
-      `scores: ${path} cannot be judged: ${why}. RECORDINGS names files that make recordings wrote.\n`,
+      `scores: ${path} cannot be evaluated: ${why}. RECORDINGS names files that make recordings wrote.\n`,
     );
     return process.exit(2);
   }
@@ -26,4 +26,4 @@ const lines = writeScores({
   calms: judgements.flatMap(({ calms }) => calms),
   broken: judgements.flatMap(({ broken }) => broken),
 });
-process.stdout.write(`${lines.length === 0 ? "no whole run is recorded yet" : lines.join("\n")}\n`);
+process.stdout.write(`${lines.length === 0 ? "no complete run is recorded yet" : lines.join("\n")}\n`);

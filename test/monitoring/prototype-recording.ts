@@ -1,9 +1,9 @@
 /**
- * Reads recordings of the prototype, which had one guest, one client that asked several times a second, and six causes.
+ * Reads recordings of the prototype, which had one guest, one client that sent several requests a second, and six causes.
  *
  * Its lines are `phase` (before, during, after), `service` and `path` (one request each), and `layers` (the primary's totals, each
  * second). What its lab neither recorded nor ever injected is given as idle: the standby's engine and disk, resyncs, and a limit of
- * the guest's own. It took processors away by a quota, which stands for other work on the node. Its `rttMs` is no round trip, and is
+ * the guest's own. It limited CPU time by a quota, which stands for other work on the node. Its `rttMs` is no round trip, and is
  * left out.
  */
 import { monitoring } from "../../src/api/monitoring.ts";

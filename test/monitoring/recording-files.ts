@@ -18,7 +18,7 @@ function parseLine(line: string, index: number): unknown {
   try {
     return JSON.parse(line) ?? {};
   } catch {
-    throw new Error(`line ${index + 1} is no JSON`);
+    throw new Error(`line ${index + 1} is not JSON`);
   }
 }
 

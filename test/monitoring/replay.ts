@@ -37,7 +37,7 @@ function groupRounds(rounds: readonly RecordedRound[]): readonly (readonly Recor
   return groups;
 }
 
-/** What the prober would have answered had it been asked only at the end of the group. */
+/** The response that the prober would have given if it had been queried only at the end of the group. */
 function joinProbed(group: readonly RecordedRound[], guest: string, atMs: number): Probed {
   const parts = group.flatMap((round) => {
     const probed = round.guests[guest]?.probed;
@@ -69,7 +69,7 @@ function findSide({ nodes }: RecordedRound, { name, volumes }: RecordedGuest, ro
   )[0];
 }
 
-/** The rounds of each guest, without the findings of its dependencies. A prober's first answer has no samples. */
+/** The rounds of each guest, without the findings of its dependencies. A prober's first response has no samples. */
 export function collectRounds(
   guests: readonly RecordedGuest[],
   recorded: readonly RecordedRound[],

@@ -71,7 +71,7 @@ function writeCalms(calms: readonly Calm[]): readonly string[] {
   });
 }
 
-/** One run with what was found, for whoever wants to know why it was missed. */
+/** Formats one run with its finding, to show why it was missed. */
 function writeRun({
   machine,
   cause,
@@ -116,7 +116,7 @@ export function writeScores({ runs, calms, broken }: Judgement): readonly string
     broken.length === 0
       ? []
       : [
-          `not judged, because a mark is missing: ${broken.length} (${broken.map(({ cause, strength }) => `${cause}, ${strength}`).join("; ")})`,
+          `not evaluated, because a mark is missing: ${broken.length} (${broken.map(({ cause, strength }) => `${cause}, ${strength}`).join("; ")})`,
         ],
   ];
   return parts.filter((lines) => lines.length > 0).flatMap((lines, index) => (index === 0 ? lines : ["", ...lines]));

@@ -11,10 +11,10 @@ import { writeScores } from "./score-table.ts";
 
 const TARGETS = { precision: 0.95, recall: { quiet: 0.8, busy: 0.6 }, blamedBlindCount: 0 };
 
-/** Development is held at what it reaches, so that a changed rule which finds fewer causes is noticed. */
+/** The development set is pinned at its current score, so that a rule change which finds fewer causes is noticed. */
 const GROUPS = [
   { name: "served development", isDevelopment: true, ...TARGETS, recall: { ...TARGETS.recall, busy: 0.75 } },
-  { name: "were made for judging", isDevelopment: false, ...TARGETS },
+  { name: "were held out for evaluation", isDevelopment: false, ...TARGETS },
 ];
 
 describe.each(GROUPS)("on the recordings that $name", (group) => {
@@ -35,7 +35,7 @@ describe.each(GROUPS)("on the recordings that $name", (group) => {
     expect(recall).toBeGreaterThanOrEqual(group.recall[machine]);
   });
 
-  test("others are not blamed when the guilty layer's figures are missing", () => {
+  test("others are not blamed when the injected layer's stats are missing", () => {
     expect(scoreRuns(runs).blamedBlindCount).toBeLessThanOrEqual(group.blamedBlindCount);
   });
 
@@ -46,7 +46,7 @@ describe.each(GROUPS)("on the recordings that $name", (group) => {
   }
 });
 
-describe("the judge", () => {
+describe("the evaluation", () => {
   const path = join(import.meta.dirname, "recordings/development-prototype-2.jsonl.gz");
   const recording = loadRecording(path);
   const scratch = mkdtempSync(join(tmpdir(), "twinrun-scores-"));
@@ -54,7 +54,7 @@ describe("the judge", () => {
     rmSync(scratch, { recursive: true });
   });
 
-  test("takes two points for a wrong cause, and sees who is blamed when other figures are missing", () => {
+  test("deducts two points for a wrong cause, and detects blame when other stats are missing", () => {
     const entries: Recording["entries"] = recording.entries.map((entry) =>
       entry.kind === "mark" ? { ...entry, expected: "StandbyDisk" } : entry,
     );
@@ -90,11 +90,11 @@ describe("the judge", () => {
       (entry) => entry.kind !== "mark" || entry.cause !== "clientLink" || entry.phase !== phase,
     );
     expect(writeScores(judgeRecording({ ...recording, entries }))).toContainEqual(
-      expect.stringMatching(/^not judged, because a mark is missing: .*clientLink, strong/),
+      expect.stringMatching(/^not evaluated, because a mark is missing: .*clientLink, strong/),
     );
   });
 
-  test("tells false alarms from real slowdowns where no cause is marked", () => {
+  test("distinguishes false alarms from real slowdowns where no cause is marked", () => {
     const rounds = recording.entries.filter((entry) => entry.kind === "round");
     const judgeSlowed = (seconds: number): Judgement => {
       const entries = rounds.map((round, index) => {
@@ -121,7 +121,7 @@ describe("the judge", () => {
       return loadRecording(join(scratch, "file"));
     };
     expect(load(gunzipSync(readFileSync(path))).entries).toHaveLength(recording.entries.length);
-    expect(() => load("{}\nhello\n")).toThrow("line 2 is no JSON");
+    expect(() => load("{}\nhello\n")).toThrow("line 2 is not JSON");
     expect(() => load("")).toThrow("no head");
   });
 });

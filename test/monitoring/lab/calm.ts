@@ -1,4 +1,4 @@
-/** Records guests to which nothing is done, for counting false alarms: 24 probes, so an hour of it is a day of one probe. */
+/** Records a control period without injections, for counting false alarms: 24 probes, so an hour of it is a day of one probe. */
 import { monitoring, type MonitoringSpec, PROBES_MAX } from "../../../src/api/monitoring.ts";
 import { ROUND_MS } from "../../../src/monitoring/core/slowdown/monitoring-round.ts";
 import { guestPorts } from "../../lab/guests.ts";
@@ -22,7 +22,7 @@ const orders = { name: "orders", port: guestPorts.orders, tcp: { send: "order", 
 const reconnecting = { name: "reconnecting", port: guestPorts.echo, tcp: echo, reconnect: true };
 const counting = { name: "counting", port: guestPorts.burn, tcp: { send: "20", expect: "20" } };
 
-/** Checkpoints, and programs that an emulated guest starts, are what costs. With more of them the lab would slow itself down. */
+/** Checkpoints and process starts in an emulated guest are expensive. With more of them the lab would slow itself down. */
 const GUESTS = [
   { name: "shop", mode: "FaultTolerant", probes: [orders, counting] },
   { name: "ledger", mode: "HighAvailability", probes: [orders, counting] },

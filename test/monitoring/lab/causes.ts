@@ -1,5 +1,5 @@
 /**
- * The twelve causes of slowness by which the attribution is scored. Each is really there: nothing here touches a figure.
+ * The twelve causes of slowness by which the attribution is scored. Each is real: no stats are faked.
  *
  * The strengths are chosen for guests under emulation, whose healthy request takes some tens of milliseconds. Users feel the weak one
  * barely and the strong one clearly, and the shop stays in sync.
@@ -18,9 +18,9 @@ type Undo = () => Promise<void> | void;
 export type Cause = {
   readonly name: string;
   readonly expected: Layer | "unknown";
-  /** What `prepare` and `inject` are given. */
+  /** The argument of `prepare` and `inject` at each strength. */
   readonly amounts: Readonly<Record<Strength, number>>;
-  /** Makes the circumstances in which the cause can be felt. They hold in the healthy time too. */
+  /** Sets up the conditions under which the cause has an effect. They also apply in the healthy period. */
   readonly prepare?: (shop: Shop, amount: number) => Promise<Undo> | Undo;
   readonly inject: (shop: Shop, amount: number) => Promise<Undo> | Undo;
 };
@@ -33,7 +33,7 @@ const SHARED_MIB_PER_SECOND = 6;
 
 export const CAUSES: readonly Cause[] = [
   {
-    // So many loops of others run on the one processor that the guest's QEMU may use.
+    // Amount: competing busy loops on the only CPU that the guest's QEMU may use.
     name: "node-processor",
     expected: "NodeProcessor",
     amounts: { weak: 1, middle: 3, strong: 6 },
@@ -41,22 +41,22 @@ export const CAUSES: readonly Cause[] = [
     inject: ({ lab }, loopsCount) => compete(lab, loopsCount),
   },
   {
-    // QEMU's control group may use so many processors.
+    // Amount: the CPU limit of QEMU's cgroup, in cores.
     name: "own-limit",
     expected: "ProcessorLimit",
     amounts: { weak: 0.18, middle: 0.11, strong: 0.06 },
     inject: limitQemu,
   },
   {
-    // The shop's volume takes so many requests a second, and somebody else wants them all.
+    // Amount: the IOPS limit of the shop's volume, which another reader saturates.
     name: "disk",
     expected: "Disk",
     amounts: { weak: 70, middle: 30, strong: 12 },
     inject: ({ lab, disks }, requestsPerSecond) => crowdDisk(lab, disks.shop, requestsPerSecond),
   },
   {
-    // The standby's volume takes so many MiB a second. A standby acknowledges before it writes, so its volume is felt only when
-    // the guest writes more than the volume takes: here a journal.
+    // Amount: the standby volume's throughput in MiB/s. A standby acknowledges before it writes, so its volume matters
+    // only when the guest writes more than that, here to a journal.
     name: "standby-disk",
     expected: "StandbyDisk",
     amounts: { weak: 2.8, middle: 2, strong: 1.4 },
@@ -64,7 +64,7 @@ export const CAUSES: readonly Cause[] = [
     inject: narrowStandbyDisk,
   },
   {
-    // An upload with a buffer of so many bytes fills the line from the clients to the node.
+    // Amount: the buffer size in bytes of an upload that saturates the link from the clients to the node.
     name: "client-link",
     expected: "ClientLink",
     amounts: { weak: 20_000, middle: 50_000, strong: 130_000 },
@@ -72,35 +72,35 @@ export const CAUSES: readonly Cause[] = [
     inject: startUpload,
   },
   {
-    // The replication links carry so many MiB a second.
+    // Amount: the throughput of the replication links in MiB/s.
     name: "replication-link",
     expected: "ReplicationLink",
     amounts: { weak: 1.1, middle: 0.7, strong: 0.4 },
     inject: ({ lab }, mibPerSecond) => narrowReplication(lab, mibPerSecond),
   },
   {
-    // The engine may use so many processors, as in an agent's pod with a limit. Loops beside it would slow down the whole node.
+    // Amount: the engine's CPU limit in cores, as in an agent's pod. Competing loops would slow down the whole node.
     name: "engine",
     expected: "Engine",
     amounts: { weak: 0.055, middle: 0.04, strong: 0.027 },
     inject: limitEngine,
   },
   {
-    // The guest rewrites so many MiB over and over, at its lowest priority, so that requests do not wait for its processor.
+    // Amount: the MiB that the guest rewrites continuously, at its lowest priority so that requests do not wait for its vCPU.
     name: "guest-memory",
     expected: "GuestMemory",
     amounts: { weak: 4, middle: 10, strong: 24 },
     inject: (shop, mibCount) => actUntil(shop, `rewrite ${mibCount}`, "rest"),
   },
   {
-    // So many loops in the guest want its one processor.
+    // Amount: busy loops in the guest, which has one vCPU.
     name: "guest-load",
     expected: "GuestLoad",
     amounts: { weak: 2, middle: 4, strong: 8 },
     inject: (shop, loopsCount) => actUntil(shop, `loops ${loopsCount}`, "rest"),
   },
   {
-    // As "disk", but it is the volume of the ledger, which the shop asks for each order.
+    // As "disk", but it is the volume of the ledger, which the shop queries for each order.
     name: "dependency",
     expected: "Dependency",
     amounts: { weak: 40, middle: 22, strong: 12 },
@@ -108,8 +108,8 @@ export const CAUSES: readonly Cause[] = [
     inject: ({ lab, disks }, requestsPerSecond) => crowdDisk(lab, disks.ledger, requestsPerSecond),
   },
   {
-    // The ledger is copied whole and without a limit, over a line that buffers so many milliseconds and is wide enough for the shop
-    // otherwise. The copy lasts until the line is taken away.
+    // Amount: the buffer in milliseconds of a link that otherwise suffices for the shop, and carries an unthrottled
+    // full copy of the ledger. The copy lasts until the bottleneck is removed.
     name: "resync",
     expected: "Resync",
     amounts: { weak: 30, middle: 60, strong: 130 },
@@ -117,7 +117,7 @@ export const CAUSES: readonly Cause[] = [
     inject: startResync,
   },
   {
-    // The application sleeps for so many milliseconds in each request, which nothing outside of the guest can see.
+    // Amount: the milliseconds that the application sleeps in each request, which is invisible outside the guest.
     name: "application",
     expected: "unknown",
     amounts: { weak: 35, middle: 100, strong: 250 },
@@ -192,7 +192,9 @@ function narrowReplication(lab: Lab, mibPerSecond: number): Undo {
   };
 }
 
-/** Leads both replication links of host A through one line. With a line each, a copy takes the idle one and nobody feels it. */
+/**
+ * Routes both replication links of host A through one bottleneck. Otherwise a copy would use the idle link and have no effect.
+ */
 function shareReplicationLine(lab: Lab, bufferMs: number): Undo {
   const run = (command: string): void => void lab.run("a", command.split(" "));
   const devices = ["repl1", "repl2"];

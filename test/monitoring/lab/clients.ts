@@ -1,5 +1,5 @@
 /**
- * What runs on the client's host: the product's prober, and the users of one service on a connection of their own.
+ * Process on the client's host: the product's prober, and the users of one service on a connection of their own.
  *
  * Each message from the parent process is a {@link ClientsOrder}, and is answered with {@link ClientsNews}. A user whose request
  * fails ends the process, because no injected cause may break the service.

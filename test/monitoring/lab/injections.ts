@@ -1,4 +1,6 @@
-/** Records runs: each is a healthy time, the time of one cause at one strength, and a rest until the shop has recovered. */
+/**
+ * Records runs. Each has a healthy period, a period with one cause at one strength, and a pause until the shop has recovered.
+ */
 import { withLab } from "../../lab/hosts.ts";
 import { provideImage } from "../../lab/images.ts";
 import { type Cause } from "./causes.ts";
@@ -13,9 +15,9 @@ export type InjectionPlan = {
   readonly machine: Machine;
   readonly causes: readonly Cause[];
   readonly strengths: readonly Strength[];
-  /** How often each cause is injected at each strength. */
+  /** Number of injections of each cause at each strength. */
   readonly runsCount: number;
-  /** Gets a line for each run, with what its users felt. */
+  /** Gets a line for each run, with its users' latency. */
   readonly say: (line: string) => void;
 };
 
@@ -25,7 +27,7 @@ const HEALTHY_MS = 15_000;
 const INJECTED_MS = 17_000;
 /** Emulation and the engines' compiler make the first requests slow. */
 const WARM_UP_MS = 10_000;
-/** For the circumstances of a cause to become usual. */
+/** Time for a cause's preparation to become the baseline. */
 const SETTLE_MS = 3_000;
 const REST_STEP_MS = 2_000;
 /** A busy machine may have become slower meanwhile, so that the healthy time of before does not come back. */
@@ -56,7 +58,7 @@ export async function recordInjections(plan: InjectionPlan): Promise<void> {
   });
 }
 
-/** Returns a line that says what users felt. */
+/** Returns a line with the users' latency. */
 async function recordRun(shop: Shop, recorder: Recorder, { cause, strength }: Run): Promise<string> {
   const mark = { guest: shop.shop.name, cause: cause.name, strength, expected: cause.expected };
   const amount = cause.amounts[strength];
@@ -87,7 +89,7 @@ async function rest({ cluster }: Shop, recorder: Recorder, healthyMs: number): P
   }
 }
 
-/** The mean time of the users' requests; NaN if none was answered. */
+/** The mean time of the users' requests; NaN if none succeeded. */
 function averageUsers(rounds: readonly RecordedRound[]): number {
   const times = rounds.flatMap(({ guests }) => Object.values(guests).flatMap(({ usersMs }) => usersMs));
   return times.reduce((sum, ms) => sum + ms, 0) / times.length;

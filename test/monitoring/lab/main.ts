@@ -1,5 +1,5 @@
 /**
- * `make recordings`: injects causes of slowness into real pairs, and writes what the prober and the agents say to a file.
+ * `make recordings`: injects causes of slowness into real pairs, and writes what the prober and the agents report to a file.
  *
  * usage: node test/monitoring/lab/main.ts --file FILE [--machine quiet|busy] [--causes A,B] [--strengths A,B] [--runs N]
  *        node test/monitoring/lab/main.ts --file FILE [--machine quiet|busy] --calm MINUTES

@@ -1,4 +1,4 @@
-/** What both sorts of recording begin with: protected busybox guests on the two hosts, each with its shop open. */
+/** Common setup of both kinds of recording: protected busybox guests on the two hosts, each running the shop service. */
 import { assert } from "../../../src/lib/assert.ts";
 import { type Cluster, createCluster } from "../../lab/cluster.ts";
 import { askGuest } from "../../lab/guest-acts.ts";
@@ -17,7 +17,7 @@ const DETECTION_TIMEOUT_MS = 10_000;
 
 export type MonitoredGuest = RecordedGuest & { readonly placed: PlacedGuest };
 
-/** Has a guest do an act of images/busybox/serve-acts.sh; throws if it does not. */
+/** Runs an action of images/busybox/serve-acts.sh in a guest; throws if it fails. */
 export async function orderAct(lab: Lab, guest: PlacedGuest, act: string): Promise<void> {
   const answer = await askGuest(lab, guest, act, 60_000);
   assert(answer === "done", `guest ${guest.name} answered "${answer}" to "${act}"`);

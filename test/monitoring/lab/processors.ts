@@ -1,4 +1,4 @@
-/** Takes processor time from processes of the lab: by other work on their processor, or by a limit of their own. */
+/** CPU starvation of lab processes, by competing work on their CPU or by a cgroup limit. */
 import { type ChildProcess } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,14 +11,14 @@ const BURSTS = `while :; do timeout 0.$((RANDOM % 9 + 1)) sh -c '${LOOP}'; sleep
 /** Kubernetes' period. */
 const QUOTA_PERIOD_US = 100_000;
 
-/** The processors that this process may use, as taskset takes them: 0-3,6. */
+/** The CPUs that this process may use, as taskset takes them: 0-3,6. */
 const readOwnProcessors = (): string =>
-  present(/^Cpus_allowed_list:\s*(\S+)/m.exec(readFileSync("/proc/self/status", "utf8"))?.[1], "a list of processors");
+  present(/^Cpus_allowed_list:\s*(\S+)/m.exec(readFileSync("/proc/self/status", "utf8"))?.[1], "a list of CPUs");
 
-/** The processor on which a confined process meets its competitors. */
-const findContested = (): string => present(readOwnProcessors().split(/[,-]/).at(-1), "a processor");
+/** The CPU on which a confined process meets its competitors. */
+const findContested = (): string => present(readOwnProcessors().split(/[,-]/).at(-1), "a CPU");
 
-/** Confines all threads of a process to one processor, until the returned function is called. */
+/** Confines all threads of a process to one CPU, until the returned function is called. */
 export function confine(pid: number): () => void {
   const allow = (processors: string): void => {
     runCommand(["taskset", "--all-tasks", "--cpu-list", "--pid", processors, String(pid)]);
@@ -29,7 +29,7 @@ export function confine(pid: number): () => void {
   };
 }
 
-/** Starts endless loops on the processor of {@link confine}. Returns what ends them. */
+/** Starts busy loops on the CPU of {@link confine}. Returns a function that stops them. */
 export function compete(lab: Lab, loopsCount: number): () => void {
   const command = ["taskset", "--cpu-list", findContested(), "sh", "-c", LOOP];
   const loops = Array.from({ length: loopsCount }, () => startWork(lab, command));
@@ -38,7 +38,7 @@ export function compete(lab: Lab, loopsCount: number): () => void {
   };
 }
 
-/** Neighbours that want one core on average, anything from none to two at a time. They end with the lab. */
+/** Neighbours that use one core on average, anything from none to two at a time. They end with the lab. */
 export function startBusyNeighbours(lab: Lab): void {
   startWork(lab, ["bash", "-c", BURSTS]);
   startWork(lab, ["bash", "-c", BURSTS]);
@@ -48,16 +48,16 @@ export function startBusyNeighbours(lab: Lab): void {
 const startWork = (lab: Lab, command: readonly string[]): ChildProcess =>
   lab.spawn("a", ["setpriv", "--pdeathsig", "KILL", ...command], { stdio: "ignore" });
 
-/** A control group below that of this process, with a limit of processor time such as a pod has. */
+/** A child cgroup of this process's cgroup, with a CPU limit like that of a pod. */
 export class LimitedGroup {
-  /** The path within the hierarchy. A lab that is told this name removes the group. */
+  /** The path within the hierarchy. A lab that is given this name removes the group. */
   readonly name: string;
   readonly #isVersion1 = existsSync("/sys/fs/cgroup/cpu/cpu.cfs_quota_us");
   readonly #path: string;
 
   constructor(purpose: string) {
     const line = this.#isVersion1 ? /^\d+:(?:[^:\n]*,)?cpu(?:,[^:\n]*)?:(.*)$/m : /^0::(.*)$/m;
-    const own = present(line.exec(readFileSync("/proc/self/cgroup", "utf8"))?.[1], "a control group for processors");
+    const own = present(line.exec(readFileSync("/proc/self/cgroup", "utf8"))?.[1], "a CPU cgroup");
     this.name = join(own, `twinrun-recorder-${process.pid}-${purpose}`);
     this.#path = join(this.#isVersion1 ? "/sys/fs/cgroup/cpu" : "/sys/fs/cgroup", this.name);
   }
@@ -76,7 +76,7 @@ export class LimitedGroup {
     };
   }
 
-  /** Allows so many processors; undefined takes the limit away. */
+  /** Sets the CPU limit; undefined removes it. */
   limit(cores: number | undefined): void {
     const quotaUs = cores === undefined ? undefined : Math.round(cores * QUOTA_PERIOD_US);
     if (this.#isVersion1) {

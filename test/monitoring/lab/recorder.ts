@@ -18,7 +18,7 @@ export type RecorderOptions = {
   readonly cluster: Cluster;
   readonly guests: readonly MonitoredGuest[];
   readonly everyMs: number;
-  /** What users ask beside the prober; undefined if there are none. */
+  /** The service that simulated users call; undefined if there are none. */
   readonly users: Service | undefined;
 };
 
@@ -47,13 +47,13 @@ export class Recorder {
       stdio: ["ignore", "inherit", "inherit", "ipc"],
     });
     this.#clients.once("exit", () => {
-      this.#clientsEnded.abort(new Error("the clients have ended; they have said why"));
+      this.#clientsEnded.abort(new Error("the clients have exited; see their output"));
     });
     this.#collecting = this.#collect();
     this.#collecting.catch(() => undefined); // The failure is thrown by watch and by close.
   }
 
-  /** Lets so much time pass, and returns its rounds. Throws if rounds cannot be collected any more. */
+  /** Waits for `ms`, and returns the rounds of that time. Throws if rounds cannot be collected any more. */
   async watch(ms: number): Promise<readonly RecordedRound[]> {
     this.#rounds.length = 0;
     await Promise.race([sleep(ms, undefined, { ref: false }), this.#collecting]);

@@ -1,5 +1,5 @@
 /**
- * A recording: what the prober and the agents said while causes of slowness were injected. It is gzipped JSON, an entry a line.
+ * A recording: what the prober and the agents reported while causes of slowness were injected, as gzipped JSON lines.
  *
  * The first line is the head. Rounds follow, one a second, or one in five seconds where nothing is injected. Three marks enclose
  * each run: `healthy` when its healthy time begins, `injected` when the cause is in force, and `over` when it is taken away.
@@ -35,7 +35,7 @@ export type RecordingHead = {
 export type GuestRound = {
   readonly probed: Probed;
   readonly isInSync: boolean;
-  /** How long the users' own requests took that were answered since the round before. The product never sees these. */
+  /** Latencies of the users' own requests that completed since the previous round. The product never sees these. */
   readonly usersMs: readonly number[];
 };
 
@@ -44,7 +44,7 @@ export type RecordedRound = {
   readonly atMs: number;
   /** By the names of the head's guests. */
   readonly guests: Readonly<Record<string, GuestRound>>;
-  /** An agent that did not answer is left out. */
+  /** An agent that did not respond is left out. */
   readonly nodes: readonly NodeStats[];
 };
 
@@ -52,7 +52,7 @@ export type Mark = {
   readonly kind: "mark";
   readonly atMs: number;
   readonly phase: "healthy" | "injected" | "over";
-  /** The guest whose users are to feel the cause. */
+  /** The guest whose users the cause should affect. */
   readonly guest: string;
   readonly cause: string;
   readonly strength: Strength;
@@ -73,7 +73,7 @@ export function readRecording(path: string): Recording {
   const lines = text.split("\n").slice(0, -1);
   const [head, ...entries] = lines.map((line) => JSON.parse(line) as RecordingEntry);
   if (head?.kind !== "head") {
-    throw new Error(`${path} is no recording: its first line is no head; make recordings writes one`);
+    throw new Error(`${path} is not a recording: its first line is not a head; make recordings writes one`);
   }
   return { head, entries: entries.filter((entry) => entry.kind !== "head") };
 }

@@ -13,8 +13,8 @@ import { type LimitedGroup } from "./processors.ts";
 
 export const USERS_PORT = guestPorts.orders + 1;
 /**
- * A healthy standby's volume takes this much a second. Its engine then lets the least backlog wait (8 MiB), so that a slower volume
- * holds the guest up within seconds.
+ * Throughput of a healthy standby's volume. Its engine then allows the minimum backlog (8 MiB), so that a slower volume
+ * delays the guest within seconds.
  */
 export const STANDBY_MIB_PER_SECOND = 20;
 
@@ -64,7 +64,7 @@ function monitor(placed: PlacedGuest, dependsOn: readonly { protectedVm: string 
 
 const diskOf = (guest: PlacedGuest): string => present(guest.specs.a.disks[0], "a disk").path;
 
-/** A resync skips zeros, and would be over before anybody has felt it. */
+/** A resync skips zeros, and would finish before it has any effect. */
 function fillWithNoise(guest: PlacedGuest): void {
   const mibCount = present(guest.specs.a.disks[0], "a disk").sizeBytes / 2 ** 20;
   runCommand(["dd", "if=/dev/urandom", `of=${diskOf(guest)}`, "bs=1M", `count=${mibCount}`, "iflag=fullblock"]);

@@ -1,5 +1,5 @@
 /**
- * Somebody else's upload, which keeps a line's queue filled. Its socket's buffer bounds the queue, so nothing is dropped.
+ * A competing upload, which keeps a link's queue filled. Its socket's buffer bounds the queue, so nothing is dropped.
  *
  * usage: node upload.ts ADDRESS BUFFER_BYTES
  */
