@@ -179,7 +179,7 @@ export function playWatchdog(socket: WebSocket, words: readonly string[], { nowM
   const report = { writtenAt: ago(nowMs, 0), open: [lost], over: [mended], sources: [] };
   const says = words.includes("incidents")
     ? JSON.stringify(report)
-    : `alertmanager took it: ${words.slice(2, 4).join(" ")}`;
+    : `alertmanager accepted it: ${words.slice(2, 4).join(" ")}`;
   socket.send(Buffer.from(`\u0001${says}\n`));
   socket.send(Buffer.from(`\u0003${JSON.stringify({ status: "Success" })}`));
   socket.close();

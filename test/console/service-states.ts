@@ -32,7 +32,7 @@ export const serviceStates = {
     path: "machines/shop/cache",
     arrange: withProbes,
     act: (page) => page.getByText(/^The last slowdown ended/).click(),
-    says: "look at the application",
+    says: "check the application",
   },
   "machine-failing": { path: "machines/office/mail", arrange: withProbes, says: "Probe smtp fails" },
   "machine-stale": {

@@ -330,7 +330,7 @@ describePages("tasks in the console", (browser) => {
     const { page } = await browser().openPage("incidents");
     await confirm(page, "Acknowledge");
     await confirm(page, "Send a test notification");
-    await see(page, "took it: notify test");
+    await see(page, "accepted it: notify test");
     expect(commands.filter((each) => !each.startsWith("incidents"))).toEqual([
       "ack node/node-a --for=7200s --by=twinrun-console",
       "notify test",

@@ -195,7 +195,7 @@ describePages("the console's views", (browser) => {
     await see(page, "up to 30d");
     await fill(page, "Silence for", "12d6h");
     await submit.click();
-    await see(page, "took it: ack node/node-d");
+    await see(page, "accepted it: ack node/node-d");
     expect(commands.filter((each) => each.startsWith("ack"))).toEqual([
       "ack node/node-d --for=1058400s --by=twinrun-console",
     ]);

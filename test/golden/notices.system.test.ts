@@ -56,7 +56,7 @@ function buildSlowdown(): Slowdown {
     shares: [{ layer: "Disk", ms: 218, subject: "volume orders-data on node-a" }],
     unexplainedMs: 42,
     remedy: {
-      says: "A switchover moves orders to node-c, whose disk answers in 2 ms.",
+      says: "A switchover moves orders to node-c, whose disk responds in 2 ms.",
       command: "kubectl twinrun switchover orders --to node-c -n shop",
     },
   };

@@ -99,7 +99,7 @@ test("expiring certificates are reported, and renewal from a backup ends the war
       const renewed = JSON.parse(line) as { certPath: string };
       cpSync(at(renewed.certPath), join(at("installed"), basename(renewed.certPath)));
     }
-    await waitToSee("the incident ends", () => listNotices().find((body) => body.includes("Over since")));
+    await waitToSee("the incident ends", () => listNotices().find((body) => body.includes("Resolved at")));
     expect(await readAgentStatus(at("agent"))).toMatchObject({ conditions: [] });
     expect(readVault().status).toBe(0);
   } finally {
