@@ -30,14 +30,16 @@ function conclude(checks: Parameters<typeof concludeDemo>[1]): { readonly status
   return { status: concludeDemo(teller(said), checks), said: said.join("\n") };
 }
 
-const times = "Where the time went\nPower off: node-a 12.0 s";
+const times = "Time per step\nPower off: node-a 12.0 s";
 
-test("a demo in which everything is as it should be says so", () => {
+test("a demo whose checks all pass reports success", () => {
   const checks = [checkClients(flawless), checkPgbench("during the fault", transactions)];
-  expect(conclude(checks)).toEqual({ status: 0, said: `${times}\nthe demo went well` });
+  const { status, said } = conclude(checks);
+  expect(status).toBe(0);
+  expect(said).toBe(`${times}\nthe demo passed`);
 });
 
-test("[demo-failed-checks] a demo that fails names each check that failed, with what was seen", () => {
+test("[demo-failed-checks] a failed demo lists each failed check with the observed result", () => {
   const { status, said } = conclude([
     checkClients({ ...flawless, survived: 11, lost: 1 }),
     checkPgbench("during the fault", transactions),
@@ -46,29 +48,27 @@ test("[demo-failed-checks] a demo that fails names each check that failed, with 
   expect(status).toBe(1);
   expect(said).toContain("FAILED: 2 of 3 checks");
   expect(said).toContain(
-    "every connection stays open and gets every answer once, in order. Seen: 11 of 12 connections",
+    "every connection stays open and gets every reply once, in order. Observed: 11 of 12 connections",
   );
   expect(said).toContain(
-    "pgbench loses no transaction after it, and its accounts add up. Seen: 400 transactions, 2 lost",
+    "pgbench loses no transaction after it, and its accounts add up. Observed: 400 transactions, 2 lost",
   );
   expect(said).not.toContain("during the fault");
 });
 
-test("a demo that stops names the act and the cause", () => {
-  const { status, said } = conclude([
-    checkOfStop("Power off: node-a", new Error("make lab-power-off: it ended with 2")),
-  ]);
+test("an aborted demo reports the step and the cause", () => {
+  const { status, said } = conclude([checkOfStop("Power off: node-a", new Error("make lab-power-off: exit status 2"))]);
   expect(status).toBe(1);
-  expect(said).toContain('the demo gets through "Power off: node-a". Seen: make lab-power-off: it ended with 2');
+  expect(said).toContain('the demo completes "Power off: node-a". Observed: make lab-power-off: exit status 2');
 });
 
-test("a demo that is ended by a time limit says in which act, and then takes away what it made", async () => {
+test("a demo that is terminated by a timeout reports the step and cleans up", async () => {
   const script = `
     import { concludeOnSignal } from ${JSON.stringify(new URL("checks.ts", import.meta.url).href)};
     import { Narrator } from ${JSON.stringify(new URL("narrator.ts", import.meta.url).href)};
     const narrator = new Narrator();
     concludeOnSignal(narrator, async () => console.log("everything is gone"));
-    narrator.announce("A guest is asked for");
+    narrator.announce("Create a protected VM");
     setInterval(() => undefined, 1000);`;
   const child = spawn(process.execPath, ["--input-type=module", "-e", script], {
     stdio: ["ignore", "pipe", "inherit"],
@@ -76,11 +76,11 @@ test("a demo that is ended by a time limit says in which act, and then takes awa
   let said = "";
   child.stdout.on("data", (text: Buffer) => {
     said += text.toString();
-    if (said.endsWith("A guest is asked for\n")) {
+    if (said.endsWith("Create a protected VM\n")) {
       child.kill("SIGTERM");
     }
   });
   expect(await once(child, "close")).toEqual([143, null]);
-  expect(said).toContain('not true: the demo gets through "A guest is asked for". Seen: SIGTERM ended it');
+  expect(said).toContain('failed: the demo completes "Create a protected VM". Observed: terminated by SIGTERM');
   expect(said).toMatch(/everything is gone\n$/);
 });

@@ -1,10 +1,10 @@
-/** What a demo has to show, as checks with names, so that a demo that fails says which of them did, and what was seen instead. */
+/** Named demo checks, so that a failed demo reports which check failed and what was observed. */
 import { type PgbenchResult } from "../lab/clients/pgbench.ts";
 import { isFlawless, type Verdicts } from "../lab/load.ts";
 import { type Narrator } from "./narrator.ts";
 
 export type Check = {
-  /** What has to be true, as a sentence. */
+  /** The expectation, as a sentence. */
   readonly what: string;
   readonly isMet: boolean;
   readonly seen: string;
@@ -13,17 +13,17 @@ export type Check = {
 export function checkClients(verdicts: Verdicts): Check {
   const { connections, survived, lost, duplicated, reordered, broken, wrong } = verdicts;
   return {
-    what: "every connection stays open and gets every answer once, in order",
+    what: "every connection stays open and gets every reply once, in order",
     isMet: isFlawless(verdicts),
     seen:
-      `${survived} of ${connections} connections did; answers lost ${lost}, duplicated ${duplicated}, ` +
+      `${survived} of ${connections} connections did; replies lost ${lost}, duplicated ${duplicated}, ` +
       `reordered ${reordered}, wrong ${wrong}; connections broken ${broken}`,
   };
 }
 
 type Transactions = Pick<PgbenchResult, "transactionsCount" | "lostCount" | "failedCount" | "sumsAgree">;
 
-/** `when` tells several runs of pgbench apart. */
+/** `when` distinguishes several pgbench runs. */
 export function checkPgbench(when: string, result: Transactions): Check {
   const { transactionsCount, lostCount, failedCount, sumsAgree } = result;
   return {
@@ -33,33 +33,33 @@ export function checkPgbench(when: string, result: Transactions): Check {
   };
 }
 
-/** An act that did not come to its end is a check that failed. */
+/** Represents an incomplete step as a failed check. */
 export const checkOfStop = (act: string, cause: unknown): Check => ({
-  what: `the demo gets through "${act}"`,
+  what: `the demo completes "${act}"`,
   isMet: false,
   seen: cause instanceof Error ? cause.message : String(cause),
 });
 
 type Teller = Pick<Narrator, "say" | "warn" | "table" | "listTimes">;
 
-/** The last words of a demo, and its exit status: 1 when a check failed. */
+/** Prints the summary and returns the exit status: 1 if a check failed. */
 export function concludeDemo(narrator: Teller, checks: readonly Check[]): 0 | 1 {
-  narrator.table("Where the time went", narrator.listTimes());
+  narrator.table("Time per step", narrator.listTimes());
   const failed = checks.filter(({ isMet }) => !isMet);
   if (failed.length === 0) {
-    narrator.say("the demo went well");
+    narrator.say("the demo passed");
     return 0;
   }
   narrator.warn(`the demo FAILED: ${failed.length} of ${checks.length} checks`);
   for (const { what, seen } of failed) {
-    narrator.warn(`  not true: ${what}. Seen: ${seen}`);
+    narrator.warn(`  failed: ${what}. Observed: ${seen}`);
   }
   return 1;
 }
 
 /**
- * A demo that a signal ends, as a time limit does, says first which act did not come to its end. `leave` takes away what must not
- * stay; without it somebody else does that and ends the process. Returns a signal that is aborted then.
+ * Reports the interrupted step on SIGINT or SIGTERM (as from a timeout), then calls `leave` and exits. Without `leave`,
+ * another handler must clean up and exit. Returns a signal that is aborted on interruption.
  */
 export function concludeOnSignal(
   narrator: Teller & Pick<Narrator, "act">,
@@ -72,7 +72,7 @@ export function concludeOnSignal(
   ] as const) {
     process.once(signal, () => {
       stop.abort();
-      concludeDemo(narrator, [checkOfStop(narrator.act, new Error(`${signal} ended it`))]);
+      concludeDemo(narrator, [checkOfStop(narrator.act, new Error(`terminated by ${signal}`))]);
       void leave?.().finally(() => process.exit(128 + number));
     });
   }

@@ -1,8 +1,8 @@
 /**
- * What the demo's chapters on the lab's cluster have in common: the lab of `make lab`, a Debian with PostgreSQL and Redis under
- * protection, clients that check every answer, and a table of what they saw. A lab that runs already is used, and left as it was.
+ * Shared setup of the demo chapters that use `make lab`: a protected Debian VM with PostgreSQL and Redis, clients that
+ * verify every reply, and a results table. A running lab is reused and left as it was.
  *
- * Every command that is shown is the one that is run, so that a person can repeat it.
+ * Every command is run exactly as printed, so that users can repeat it.
  */
 import { writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
@@ -27,30 +27,30 @@ export const guest = "shop";
 export const address = "10.77.0.61";
 const root = join(import.meta.dirname, "../..");
 const readyMsMax = 300_000;
-/** From its kernel to PostgreSQL. */
+/** From kernel start until PostgreSQL is ready. */
 const bootMsMax = 900_000;
 const bootTellMs = 30_000;
 const moveMsMax = 60_000;
-/** What a witness waits for a reply before it calls it lost; far above any takeover. */
+/** Timeout after which a client counts a reply as lost; far longer than any takeover. */
 const stallMs = 120_000;
 /** The load leaves an emulated VM idle time, as a production VM has; otherwise clients mostly wait for each other. */
 const thinkMs = 500;
 const pgbenchRate = 2;
-/** Clients record waits from this length on. */
+/** Shortest wait that clients record. */
 const gapMs = 50;
 export const inLab = (name: string): string => relative(root, join(labDirectory, name));
 
-/** A row of the table in the end. */
+/** A row of the results table. */
 export type Row = readonly [name: string, value: string];
 
-/** Something that was done to the guest, and the longest wait of a client that is put down to it. */
+/** An injected fault or operation to which client waits are attributed. */
 type Incident = { readonly what: string; readonly atMs: number };
 
 export class ClusterDemo {
   readonly narrator: Narrator;
   readonly shell: Shell;
   readonly cluster: Installation;
-  /** The computer of the guests' clients. */
+  /** The host that runs the clients. */
   readonly client: LabClient;
   readonly #incidents: Incident[] = [];
   readonly #rows: Row[] = [];
@@ -67,18 +67,18 @@ export class ClusterDemo {
     this.client = new LabClient(clientNamespace);
   }
 
-  /** Objects as a person would keep them in a file, applied from there. */
+  /** Writes the objects to a manifest and applies it, as a user would. */
   async apply(file: string, ...objects: readonly KubeObject[]): Promise<void> {
     writeFileSync(join(labDirectory, file), objects.map((object) => stringify(object)).join("---\n"));
     await this.shell.show(`kubectl apply --filename ${inLab(file)}`);
   }
 
-  /** Resolves when the guest is protected and PostgreSQL answers. */
+  /** Resolves when the guest is protected and PostgreSQL responds. */
   async protect(
     placement: ManifestWish["placement"] = { nodes: ["node-a", "node-b"] },
     more: Pick<ManifestWish, "mode" | "isVerbose"> = {},
   ): Promise<void> {
-    this.narrator.announce("A guest with PostgreSQL is asked for");
+    this.narrator.announce("Create a protected VM with PostgreSQL");
     const startedAtMs = Date.now();
     await this.apply("demo.yaml", buildProtectedGuest({ name: guest, kind: "debian", address, placement, ...more }));
     await this.shell.show(
@@ -87,16 +87,16 @@ export class ClusterDemo {
     const seconds = ((Date.now() - startedAtMs) / 1000).toFixed(1);
     this.#rows.push(["apply to protected", `${seconds} s`]);
     await this.shell.show("kubectl get protectedvms,vmi --all-namespaces");
-    this.narrator.say(`protected after ${seconds} s; the guest still boots`);
+    this.narrator.say(`protected after ${seconds} s; the guest OS is still booting`);
     await this.waitForDatabase();
-    this.narrator.say("PostgreSQL answers");
+    this.narrator.say("PostgreSQL is ready");
   }
 
-  /** Tells now and then that it has not come to that yet, as a guest on a busy machine takes its time to boot. */
+  /** Prints progress periodically, because a guest boots slowly on a busy host. */
   async waitForDatabase(): Promise<void> {
     const startedAtMs = Date.now();
     const ticker = setInterval(() => {
-      this.narrator.say(`PostgreSQL does not answer yet, after ${Math.round((Date.now() - startedAtMs) / 1000)} s`);
+      this.narrator.say(`still waiting for PostgreSQL after ${Math.round((Date.now() - startedAtMs) / 1000)} s`);
     }, bootTellMs);
     try {
       await waitForPostgres(this.client, address, bootMsMax);
@@ -105,15 +105,15 @@ export class ClusterDemo {
     }
   }
 
-  /** One transaction after the other on each of its connections; in the end what was acknowledged has to be there. */
+  /** Starts a client that commits continuously on each connection and finally verifies all acknowledged rows. */
   startLedger(stallMs: number): Client {
     const base = { host: address, connectionsCount: 4, thinkMs: 50, stallMs, firstConnection: 2000 };
-    // It reads them when PostgreSQL is there again.
+    // The rows are verified once PostgreSQL is back.
     const options = { ...base, connectTimeoutMs: bootMsMax };
     return startClient(this.client, "ledger", options);
   }
 
-  /** Connections are opened once and never again. */
+  /** The clients never reconnect. */
   async startClients(pgbenchSeconds: number): Promise<void> {
     const client = this.client;
     const base = { host: address, connectionsCount: 4, thinkMs, gapMs, stallMs };
@@ -123,7 +123,7 @@ export class ClusterDemo {
       { name: "redis increments", guest, client: startClient(client, "redis", redis) },
       { name: "postgres ledger", guest, client: startClient(client, "ledger", { ...base, firstConnection: 1000 }) },
     ];
-    this.narrator.announce("pgbench works with two clients, and three more clients count every answer");
+    this.narrator.announce("Start pgbench with two clients, and three more clients that verify every reply");
     this.#probe = new SilenceProbe(client, address);
     const started = Promise.withResolvers<unknown>();
     const load = { host: address, clientsCount: 2, rate: pgbenchRate, durationSeconds: pgbenchSeconds };
@@ -134,12 +134,12 @@ export class ClusterDemo {
     await sleep(6_000);
   }
 
-  /** The guest, once it is protected. */
+  /** Returns the ProtectedVM once it is Ready. */
   readReady(): Promise<ProtectedVm> {
     return this.cluster.waitUntilReady(guest, readyMsMax);
   }
 
-  /** The node that runs it. */
+  /** Returns the primary's node. */
   async findPrimary(): Promise<string> {
     return (await this.readReady()).status?.primary?.node ?? "";
   }
@@ -152,7 +152,7 @@ export class ClusterDemo {
     );
   }
 
-  /** From now on waits of clients are put down to this. */
+  /** Attributes subsequent client waits to this incident. */
   note(what: string): void {
     this.#incidents.push({ what, atMs: Date.now() });
   }
@@ -161,11 +161,9 @@ export class ClusterDemo {
     this.#rows.push(row);
   }
 
-  /** Ends the clients, shows what they saw, and checks it. */
+  /** Stops the clients, prints their results and checks them. */
   async judge(): Promise<readonly Check[]> {
-    this.narrator.announce(
-      "pgbench works to its end; then the clients finish and check everything they were ever told",
-    );
+    this.narrator.announce("Wait for pgbench, then stop the clients and verify all acknowledged data");
     const pgbench = await present(this.#pgbench, "pgbench");
     const { lostCount, transactionsCount, sumsAgree, tps } = pgbench;
     const endMs = Date.now();
@@ -175,7 +173,7 @@ export class ClusterDemo {
       ["connections opened / survived", `${verdicts.connections} / ${verdicts.survived}`],
       ["replies, each checked", String(verdicts.replies)],
       ["lost / duplicated / reordered", `${verdicts.lost} / ${verdicts.duplicated} / ${verdicts.reordered}`],
-      ["connections broken / wrong answers", `${verdicts.broken} / ${verdicts.wrong}`],
+      ["connections broken / wrong replies", `${verdicts.broken} / ${verdicts.wrong}`],
       ...this.#listWaits(results, endMs),
       [
         "pgbench transactions lost",
@@ -184,7 +182,7 @@ export class ClusterDemo {
       ["accounts, tellers, branches, history", sumsAgree ? "agree" : "DISAGREE"],
       ...this.#rows,
     ]);
-    return [checkClients(verdicts), checkPgbench("while the faults happen", pgbench)];
+    return [checkClients(verdicts), checkPgbench("during the faults", pgbench)];
   }
 
   #listWaits(results: readonly WitnessResult[], endMs: number): readonly Row[] {
@@ -214,8 +212,8 @@ export class ClusterDemo {
 }
 
 /**
- * Tells a chapter on the lab. When a check fails or the chapter stops, it says which and where, and the exit status is 1. `forget` is
- * the command that takes the chapter's guests off a lab that was there before.
+ * Runs a chapter on the lab. Reports a failed check or aborted step and sets exit status 1. `forget` removes the
+ * chapter's guests from a lab that was already running.
  */
 export async function tellChapter(
   tell: (demo: ClusterDemo) => Promise<readonly Check[]>,
@@ -227,16 +225,16 @@ export async function tellChapter(
     () => true,
     () => false,
   );
-  /** Nothing stays but a lab that was there before. */
+  /** Removes everything except a lab that was already running. */
   const clear = (): Promise<void> => {
-    narrator.announce("Nothing stays");
+    narrator.announce("Clean up");
     return shell.show(wasThere ? forget : "make lab-down");
   };
   let clearing: Promise<void> | undefined;
   const stopped = concludeOnSignal(narrator, () => (clearing ??= clear()));
   let checks: readonly Check[] = [];
   try {
-    narrator.announce("Three nodes, a stand-in for KubeVirt, and Twinrun by its chart");
+    narrator.announce("Start three nodes with a KubeVirt stand-in, and install the Twinrun chart");
     await shell.show("make lab");
     narrator.say(`$ . ${inLab("env")}`);
     const demo = new ClusterDemo(JSON.parse(await askLab(["facts"])) as LabFacts, narrator, shell);

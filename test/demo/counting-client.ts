@@ -1,10 +1,11 @@
 /**
- * A client that is one file and needs nothing but a Node, for where the others of test/lab/clients cannot be: it opens one TCP
- * connection, once, and sends numbers, each after the answer to the one before. The guest answers "N COUNT LAST"; COUNT and LAST live
- * in its memory only, so that an answer tells of a memory that was set back and of a request that was executed twice.
+ * Single-file client that needs only Node, for use where test/lab/clients is unavailable. It opens one TCP connection
+ * and sends sequential numbers, one at a time. The guest replies "N COUNT LAST". COUNT and LAST exist only in its
+ * memory, so a reply reveals rolled-back memory or a request that ran twice.
  *
- * usage: counting-client.ts HOST PORT      prints what it saw, a line of JSON (CountingReport of chapters/existing.ts), five times a
- *                                         second; ends with its input
+ * usage: counting-client.ts HOST PORT
+ *
+ * Prints a JSON line (CountingReport in chapters/existing.ts) five times a second, and exits when stdin closes.
  */
 import { connect } from "node:net";
 

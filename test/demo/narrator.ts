@@ -1,4 +1,4 @@
-/** Tells what happens as it happens: headlines for what is done, a line now and then for how it stands. */
+/** Demo output: a headline for each step, and timestamped progress lines. */
 import { type GuestView } from "../lab/cluster.ts";
 import { type PairHost } from "../lab/placement.ts";
 
@@ -9,12 +9,12 @@ export class Narrator {
   readonly #startedAtMs = Date.now();
   readonly #acts: { readonly headline: string; readonly atMs: number }[] = [];
 
-  /** The headline of the act that goes on. */
+  /** The headline of the current step. */
   get act(): string {
     return this.#acts.at(-1)?.headline ?? "the start";
   }
 
-  /** Begins an act of the story. */
+  /** Starts a new step. */
   announce(text: string): void {
     this.#acts.push({ headline: text, atMs: Date.now() });
     this.#print(`\n${this.#clock()} ${style("1;36", `== ${text}`)}`);
@@ -28,7 +28,7 @@ export class Narrator {
     this.#print(`${this.#clock()} ${style("1;31", text)}`);
   }
 
-  /** How long each act took; the last one until now. */
+  /** Lists the duration of each step, including the current one. */
   listTimes(): readonly (readonly [string, string])[] {
     return this.#acts.map(({ headline, atMs }, index) => {
       const endMs = this.#acts[index + 1]?.atMs ?? Date.now();
@@ -55,7 +55,7 @@ export class Narrator {
 
 export const hostLabel = (host: PairHost | undefined): string => (host === undefined ? "nobody" : host.toUpperCase());
 
-/** One guest, one line: who runs it, how far the copy is, what protection costs at the moment. */
+/** Formats one status line: the primary host, sync progress and current overhead. */
 export function describeGuest(view: GuestView): string {
   const { name, primary, report } = view;
   const head = `${name.padEnd(8)} on ${hostLabel(primary)}`;

@@ -1,4 +1,4 @@
-/** What a newcomer gets for a way through the console without a terminal: an address, a token, and a machine to import. */
+/** Demo user for the console walkthrough, with a URL, a token and a disk image to import. */
 import { execFileSync } from "node:child_process";
 import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -18,7 +18,7 @@ const TOKEN_SECONDS = 8 * 3_600;
 export const entrance = "node-c";
 
 const account = { apiVersion: "v1", kind: "ServiceAccount", metadata: { name, namespace: tenantNamespace } };
-/** The newcomer is to see every page, those of nodes and sites too. */
+/** The user needs access to every page, including nodes and sites. */
 const binding = {
   apiVersion: `${rbac}/v1`,
   kind: "ClusterRoleBinding",
@@ -30,7 +30,7 @@ export const newcomerObjects = [account, binding] as const;
 
 export type Welcome = { readonly address: string; readonly token: string; readonly diskPath: string };
 
-/** {@link newcomerObjects} have to be applied before. */
+/** Requires `newcomerObjects` to be applied first. */
 export async function welcomeNewcomer({ narrator, cluster }: ClusterDemo): Promise<Welcome> {
   const address = await askLab(["console", entrance]);
   const ref = { kind: kindOf("v1", "ServiceAccount"), ...account.metadata };

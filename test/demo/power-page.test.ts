@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { PowerPage } from "./power-page.ts";
 
-test("only a POST to the whole address switches a node, and the page then offers the opposite", async () => {
+test("only a POST to the full URL switches a node, and the page then offers the opposite action", async () => {
   const did: string[] = [];
   const page = await PowerPage.open(["node-a", "node-b"], async (command, node) => did.push(`${command} ${node}`));
   try {
@@ -13,7 +13,7 @@ test("only a POST to the whole address switches a node, and the page then offers
       post("node-c/off"),
     ];
     expect([(await Promise.all(refused)).map(({ status }) => status), did]).toEqual([[404, 404, 404, 404], []]);
-    expect(await (await post("node-a/off")).text()).toMatch(/Switch on node-a.*Cut the power of node-b/);
+    expect(await (await post("node-a/off")).text()).toMatch(/Power on node-a.*Power off node-b/);
     expect(did).toEqual(["power-off node-a"]);
   } finally {
     page.close();

@@ -9,7 +9,7 @@ export type SwitchPower = (command: "power-off" | "power-on", node: string) => P
 
 export class PowerPage {
   readonly #server: Server;
-  /** Only who knows the whole address can switch. */
+  /** The random path acts as the access token. */
   readonly #path = `/${randomBytes(16).toString("hex")}/`;
   readonly #isOn: Map<string, boolean>;
   readonly #switchPower: SwitchPower;
@@ -55,11 +55,11 @@ export class PowerPage {
 
   #write(): string {
     const rows = [...this.#isOn].map(([node, isOn]) => {
-      const button = `<button>${isOn ? "Cut the power of" : "Switch on"} ${node}</button>`;
-      const says = isOn ? "It has power." : "It has no power. Booting takes some seconds.";
+      const button = `<button>${isOn ? "Power off" : "Power on"} ${node}</button>`;
+      const says = isOn ? "The node is on." : "The node is off. Booting takes a few seconds.";
       return `<form method="post" action="${node}/${isOn ? "off" : "on"}"><p>${button} ${says}</p></form>`;
     });
-    const head = '<!doctype html><html lang="en"><title>Power of the lab</title>';
-    return `${head}<body style="font: 1.1rem sans-serif; margin: 2rem"><h1>Power of the lab</h1>${rows.join("")}`;
+    const head = '<!doctype html><html lang="en"><title>Lab power control</title>';
+    return `${head}<body style="font: 1.1rem sans-serif; margin: 2rem"><h1>Lab power control</h1>${rows.join("")}`;
   }
 }

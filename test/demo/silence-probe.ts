@@ -59,7 +59,7 @@ function sendProbe(host: string): void {
 }
 
 if (import.meta.main) {
-  // Ends with the demo, however that ends.
+  // Exit with the demo, even if it is killed.
   process.stdin.on("close", () => process.exit()).resume();
   setInterval(sendProbe, intervalMs, present(process.argv[2], "the VM's address"));
 }

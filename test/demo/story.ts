@@ -1,8 +1,8 @@
 /**
- * The demo as a story: a guest that runs alone gets a standby while it works, loses its QEMU, a link, its host, both links, and
- * none of its clients notices more than a short wait.
+ * Scenario of the two-host demo: a running guest gains a standby, then loses its QEMU, one link, its host and both
+ * links. Clients see only short waits.
  *
- * Every act waits for what it brought about, with a limit, so a story that goes wrong ends with the act that did.
+ * Each step waits for its effect with a timeout, so a failure is reported at the step that caused it.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
@@ -27,7 +27,7 @@ export type Incident = {
   readonly what: string;
   readonly guest: string;
   readonly atMs: number;
-  /** Until when waits of clients are put down to it. */
+  /** End of the period in which client waits are attributed to this incident. */
   readonly untilMs: number;
   readonly takeover: Takeover | undefined;
 };
@@ -58,7 +58,7 @@ export type StoryOptions = {
 
 const copyTimeoutMs = 300_000;
 const takeoverTimeoutMs = 30_000;
-/** What a witness waits for a reply before it calls it lost; far above any takeover. */
+/** Timeout after which a client counts a reply as lost; far longer than any takeover. */
 const stallMs = 60_000;
 
 export class DemoStory {
@@ -101,12 +101,12 @@ export class DemoStory {
   }
 
   async #bootAlone(): Promise<void> {
-    this.#narrator.announce("Host A and the quorum are up; two guests boot on A, without a standby yet");
+    this.#narrator.announce("Start host A and the quorum, and boot two VMs without a standby");
     this.#cluster.startQuorum();
     this.#cluster.startAgent("a");
     await Promise.all([this.#shop, this.#counter].map((guest) => waitForGuest(guest, 300_000)));
     await waitForPostgres(this.#cluster.lab, this.#shop.address, 300_000);
-    this.#narrator.say("both guests answer; clients connect, and will never connect again");
+    this.#narrator.say("both VMs respond; clients connect once and never reconnect");
     const options = { connectionsCount: 4, thinkMs: 100, stallMs };
     this.#witnesses = [this.#shop, this.#counter].flatMap((guest) => startWitnesses(this.#cluster.lab, guest, options));
   }
@@ -136,7 +136,7 @@ export class DemoStory {
   }
 
   async #gainStandby(): Promise<void> {
-    this.#narrator.announce("Host B joins: memory and disks are copied while the guests work");
+    this.#narrator.announce("Host B joins: memory and disks are copied while the VMs run");
     this.#cluster.startAgent("b");
     await this.#untilProtected();
   }
@@ -150,7 +150,7 @@ export class DemoStory {
   }
 
   async #loseQemu(): Promise<PgbenchResult> {
-    this.#narrator.announce("kill -9 of both guests' QEMU on A, with pgbench running");
+    this.#narrator.announce("kill -9 of both VMs' QEMU on A, with pgbench running");
     const pgbench = this.#runPgbench(20);
     await sleep(4000);
     await this.#fell("kill -9 of QEMU", "a", async () => {
@@ -159,16 +159,16 @@ export class DemoStory {
     });
     const result = await pgbench;
     this.#narrator.say(
-      `pgbench went through it: ${result.transactionsCount} transactions, ${result.lostCount} lost, ` +
+      `pgbench finished: ${result.transactionsCount} transactions, ${result.lostCount} lost, ` +
         `${result.failedCount} failed, sums ${result.sumsAgree ? "agree" : "DISAGREE"}`,
     );
-    this.#narrator.announce("A's agent has started new standbys; they are copied from B");
+    this.#narrator.announce("A's agent has started new standbys; they resync from B");
     await this.#untilProtected();
     return result;
   }
 
   async #loseOneLink(): Promise<void> {
-    this.#narrator.announce("The first replication link is cut");
+    this.#narrator.announce("Cut the first replication link");
     this.#cluster.lab.cutLink("replication1");
     await sleep(4000);
     await this.#untilProtected();
@@ -178,21 +178,21 @@ export class DemoStory {
   }
 
   async #loseHost(): Promise<void> {
-    this.#narrator.announce("Power off: host B, which runs both guests now, is gone");
+    this.#narrator.announce("Power off host B, which now runs both VMs");
     await this.#fell("power off of the host", "b", () => this.#cluster.powerOff("b"));
     await sleep(3000);
-    this.#narrator.announce("Host B gets its power back and becomes the standby");
+    this.#narrator.announce("Power on host B, which becomes the standby");
     this.#cluster.powerOn("b");
     await this.#untilProtected();
   }
 
   async #loseBothLinks(): Promise<void> {
-    this.#narrator.announce("Both replication links are cut at once: the quorum decides who goes on");
+    this.#narrator.announce("Cut both replication links at once: the quorum decides which replica continues");
     const atMs = Date.now();
     this.#cluster.lab.cutLink("replication1");
     this.#cluster.lab.cutLink("replication2");
     await this.#cluster.waitFor(
-      "one side runs every guest alone",
+      "every VM runs without a standby",
       (views) => views.every(({ report }) => report?.state === "alone"),
       takeoverTimeoutMs,
     );
@@ -204,13 +204,13 @@ export class DemoStory {
     await this.#untilProtected();
   }
 
-  /** Does something to `host`, which runs everything, and waits until the other side does. */
+  /** Injects a fault on `host`, which runs all guests, and waits for the other host to take over. */
   async #fell(what: string, host: PairHost, strike: () => Promise<number>): Promise<void> {
     const heir = otherHost(host);
     const atMs = await strike();
     this.#narrator.say(`${what}: done`);
     const views = await this.#cluster.waitFor(
-      `host ${hostLabel(heir)} runs every guest`,
+      `host ${hostLabel(heir)} runs every VM`,
       (all) => all.every(({ primary }) => primary === heir),
       takeoverTimeoutMs,
     );
@@ -221,7 +221,7 @@ export class DemoStory {
       const said =
         takeover === undefined
           ? "took over (time not in the log)"
-          : `runs on ${hostLabel(heir)} after ${takeover.totalMs} ms (noticed after ${takeover.detectionMs} ms), from epoch ${takeover.epoch}`;
+          : `runs on ${hostLabel(heir)} after ${takeover.totalMs} ms (detected after ${takeover.detectionMs} ms), from epoch ${takeover.epoch}`;
       this.#narrator.say(`${name} ${said}`);
     }
     this.#note(what, atMs, takeovers);
@@ -237,11 +237,11 @@ export class DemoStory {
   async #untilProtected(): Promise<void> {
     const startedAtMs = Date.now();
     await this.#cluster.waitUntilProtected(copyTimeoutMs);
-    this.#narrator.say(`both guests are protected (${((Date.now() - startedAtMs) / 1000).toFixed(1)} s)`);
+    this.#narrator.say(`both VMs are protected (${((Date.now() - startedAtMs) / 1000).toFixed(1)} s)`);
   }
 
   async #judge(figures: Pick<StoryResult, "alone" | "protected" | "underFire" | "added">): Promise<StoryResult> {
-    this.#narrator.announce("The clients finish and check everything they were ever told");
+    this.#narrator.announce("Stop the clients and verify all acknowledged data");
     const witnesses = await stopWitnesses(this.#witnesses);
     const differingBlocks = await this.#compareDisks();
     const incidents = this.#incidents.map((incident) => ({

@@ -1,6 +1,6 @@
 /**
- * `make demo`: a Kubernetes of three nodes on this machine, Twinrun installed by its chart, a Debian with PostgreSQL and Redis under
- * protection, and the node it runs on loses its power.
+ * `make demo`: starts a local three-node cluster, installs the Twinrun chart, protects a Debian VM with PostgreSQL and
+ * Redis, and powers off its primary node.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
@@ -13,17 +13,17 @@ async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
   await demo.protect();
   await demo.startClients(30);
   const lost = await demo.findPrimary();
-  narrator.announce(`Power off: ${lost}, on which the guest runs`);
+  narrator.announce(`Power off the primary node, ${lost}`);
   demo.note("power off");
   await shell.show(`make lab-power-off NODE=${lost}`);
   const { status } = await demo.waitForMove(lost);
   const { durationMs, cause } = present(status?.lastFailover, "a failover");
-  demo.addRow("standstill after the other side noticed", `${durationMs ?? "?"} ms`);
-  narrator.say(`${status?.primary?.node ?? ""} goes on: ${cause}`);
+  demo.addRow("failover duration after detection", `${durationMs ?? "?"} ms`);
+  narrator.say(`${status?.primary?.node ?? ""} took over: ${cause}`);
   await shell.show(`kubectl get protectedvms --namespace ${tenantNamespace}`);
   await sleep(5_000);
-  narrator.announce(`${lost} gets its power back, and the guest its second copy`);
-  demo.note("the node comes back");
+  narrator.announce(`Power on ${lost} to restore the standby`);
+  demo.note("node rejoins");
   await shell.show(`make lab-power-on NODE=${lost}`);
   await sleep(2_000);
   await demo.findPrimary();

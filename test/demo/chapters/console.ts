@@ -1,6 +1,6 @@
 /**
- * `make demo CHAPTER=console`: a lab with machines in several states, and the addresses of the web console, in the cluster and on
- * this computer. It stays until a key is pressed; without a terminal it checks what the consoles show, and ends.
+ * `make demo CHAPTER=console`: creates VMs in several states and prints the URLs of the in-cluster and local consoles.
+ * Runs until a key is pressed. Without a terminal it checks both consoles and exits.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -29,7 +29,7 @@ const readyMsMax = 300_000;
 const plugin = join(import.meta.dirname, "../../../src/main/kubectl-twinrun.sh");
 const inShop = `--namespace ${tenantNamespace}`;
 
-/** The browser shares the processors with the guests, and must not be taken for a fault. */
+/** The browser competes with the guests for CPU, which must not trigger a failover. */
 const common = { kind: "busybox", detectionTimeoutMs: 2_000 } as const;
 const machines: readonly (ManifestWish & { readonly word: string })[] = [
   { ...common, word: "Protected", name: "web", address: "10.77.0.62", placement: { nodes: ["node-a", "node-b"] } },
@@ -46,18 +46,16 @@ const machines: readonly (ManifestWish & { readonly word: string })[] = [
 
 async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
   const { narrator, shell, cluster } = demo;
-  narrator.announce(
-    "Four machines: fault tolerant, highly available, one that asks for nodes that do not exist, one without Twinrun",
-  );
+  narrator.announce("Create four VMs: fault tolerant, highly available, unschedulable, and one without Twinrun");
   const plain = buildMachine({ name: "billing", kind: "busybox", address: "10.77.0.65" });
   await demo.apply(FILE, ...machines.map(buildProtectedGuest), plain, ...newcomerObjects);
   await cluster.waitUntilReady("web", readyMsMax);
-  narrator.announce("web changes sides once, so that its page has something to tell");
+  narrator.announce("Switch over the VM web, so that its page has a history");
   await shell.show(`kubectl twinrun switchover web ${inShop}`);
   await cluster.waitUntilReady("web", readyMsMax);
   await cluster.waitUntilReady("mail", readyMsMax);
   await shell.show(`kubectl twinrun status ${inShop}`);
-  narrator.announce("The console, in the cluster and on this computer");
+  narrator.announce("Start the console, in the cluster and locally");
   const welcome = await welcomeNewcomer(demo);
   const power = await PowerPage.open(["node-a", "node-b"], (command, node) => askLab([command, node]));
   narrator.say("$ kubectl twinrun console --no-browser");
@@ -83,16 +81,16 @@ function tellWay(
 ): void {
   const form = `namespace ${tenantNamespace}, memory 128Mi, network lan, on node-a and node-b`;
   narrator.say(`A token for the console:\n\n${welcome.token}\n`);
-  narrator.table("A way through the console, in a browser on this computer", [
+  narrator.table("Console walkthrough (use a browser on this host)", [
     ["1 sign in", `${welcome.address} (${entrance}); accept the lab's certificate, and paste the token`],
     ["  or, without a token", addresses.laptop],
     ["2 import", `"Import a VM": ${welcome.diskPath}`],
     ["", form],
-    ["3 protect", '"Protect wiki", when its disk is there'],
+    ["3 protect", '"Protect wiki", once its disk is imported'],
     ["4 cut the power", `of node-a, at ${addresses.power}`],
-    ["5 watch", "the page of wiki, and its screen"],
-    ["protect a machine that runs", 'billing, with "Protect a VM"'],
-    ["create a machine", `from the image ${WEB_IMAGES}/${webImageName}, with a disk of 1Gi`],
+    ["5 watch", "the page of wiki, and its VNC console"],
+    ["protect a running VM", 'billing, with "Protect a VM"'],
+    ["create a VM", `from the image ${WEB_IMAGES}/${webImageName}, with a disk of 1Gi`],
   ]);
 }
 
@@ -100,10 +98,10 @@ async function readFirstLine(input: NodeJS.ReadableStream): Promise<string> {
   for await (const line of createInterface({ input })) {
     return line;
   }
-  throw new Error("the console has ended without an address");
+  throw new Error("the console exited without printing its URL");
 }
 
-/** What the console tells a page that has opened this address. */
+/** Lists the VMs that the console at this URL sends to a browser. */
 async function listMachines({ origin, hash }: URL): Promise<readonly ShownVm[]> {
   const ask = async <T>(name: string, body: object, key = ""): Promise<T> => {
     const headers = { "x-twinrun": "1", "x-twinrun-key": key };
@@ -143,7 +141,7 @@ function judge(vms: readonly ShownVm[]): readonly Check[] {
 async function waitForKey({ narrator }: ClusterDemo): Promise<void> {
   const { stdin } = process;
   if (!stdin.isTTY) {
-    narrator.say("there is no terminal in which a key could be pressed, so the demo ends now");
+    narrator.say("stdin is not a terminal, so the demo ends now");
     return;
   }
   narrator.say("press any key to end the demo");

@@ -1,7 +1,7 @@
 /**
- * `make demo CHAPTER=disaster`: a site of two hosts loses its power, and its database goes on at another site from the newest
- * recovery point. The client's own log of committed transactions says how many seconds of work were lost. Then the first site comes
- * back, leaves the guest alone, and gets it back by what has changed.
+ * `make demo CHAPTER=disaster`: a two-host site loses power, and its database is recovered at a second site from the
+ * latest recovery point. The client's commit log shows how many seconds of work were lost. The first site then
+ * restarts, leaves the guest paused, and gets it back through an incremental failback.
  */
 import { type ChildProcess } from "node:child_process";
 import { statSync } from "node:fs";
@@ -29,7 +29,7 @@ const say = (line: string): void => {
   narrator.say(line);
 };
 
-/** What a client knows of its own work. */
+/** Client-side log of committed transactions. */
 class CommitLog {
   readonly #child: ChildProcess;
   readonly #committedAtMs: number[] = [];
@@ -47,7 +47,7 @@ class CommitLog {
     return this.#committedAtMs.length;
   }
 
-  /** How much older than the last commit the newest one is that is left, in seconds. */
+  /** Seconds between the last recovered commit and the last acknowledged one. */
   lostSeconds(leftCount: number): number {
     const [last = 0, left = 0] = [this.#committedAtMs.at(-1), this.#committedAtMs[leftCount - 1]];
     return (last - left) / 1000;
@@ -70,46 +70,46 @@ async function runDemo(lab: Lab): Promise<readonly Check[]> {
 }
 
 async function tell(lab: Lab, cluster: Cluster, shop: PlacedGuest): Promise<readonly Check[]> {
-  narrator.announce("A database on two hosts, and a client that commits one transaction after the other");
+  narrator.announce("Start a database on two hosts, and a client that commits continuously");
   cluster.start();
   const client = new CommitLog(lab, shop);
   await until("the first commits", () => client.count > 20);
   await cluster.waitUntilProtected(patienceMs);
 
-  narrator.announce(`Recovery points go to a vault far away, none older than ${objectiveSeconds} s`);
+  narrator.announce(`Send recovery points to a remote vault, with an RPO of ${objectiveSeconds} s`);
   const vault = await openSecondSite(lab, shop);
   orderPoints(lab, shop.name, { vault, objectiveSeconds });
   await cluster.waitFor("three points", ([view]) => newestPointOf(view) >= 3, patienceMs);
   await tellOf(vault, "points", shop.name);
 
-  narrator.announce("The vault proves that the newest point starts, in an isolated network");
+  narrator.announce("Test that the latest recovery point boots, in an isolated network");
   await tellOf(vault, "test", shop.name);
 
-  narrator.announce("The whole site loses its power");
+  narrator.announce("Power off the entire first site");
   await Promise.all(pairHosts.map((host) => cluster.powerOff(host)));
   client.end();
   say(`${client.count} transactions were committed`);
 
-  narrator.announce("The guest is started at the second site, from the newest point");
+  narrator.announce("Start the VM at the second site from the latest recovery point");
   const offAtMs = Date.now();
   await tellOf(vault, "start", shop.name, "--reason", "power loss", "--yes", "--force-owner");
   const { count, isWhole } = await countCommits(lab, shop);
   const answersAfterSeconds = (Date.now() - offAtMs) / 1000;
   const lostSeconds = client.lostSeconds(count);
-  say(`the database answers after ${answersAfterSeconds.toFixed(0)} s, most of it the guest's own start`);
+  say(`the database responds after ${answersAfterSeconds.toFixed(0)} s, most of it boot time`);
 
-  narrator.announce("The first site comes back");
+  narrator.announce("Power on the first site");
   pairHosts.forEach((host) => {
     cluster.powerOn(host);
   });
   const [view] = await cluster.waitFor(
-    "the first site knows",
+    "the first site is superseded",
     ([seen]) => sayStandstill(seen) !== undefined,
     patienceMs,
   );
   say(sayStandstill(view) ?? "");
 
-  narrator.announce("The guest returns to the first site, by what has changed");
+  narrator.announce("Fail back to the first site, copying only the changes");
   await addCommits(lab, shop);
   const before = await countCommits(lab, shop);
   await tellOf(vault, "return", shop.name, "--yes", "--force");
@@ -117,19 +117,19 @@ async function tell(lab: Lab, cluster: Cluster, shop: PlacedGuest): Promise<read
   const { bytes, durationSeconds } = await readReturn(vault);
   const diskBytes = statSync(present(shop.specs.a.disks[0], "a disk").path).size;
 
-  narrator.announce("The vault's report has the test, the start and the return");
+  narrator.announce("The vault's report lists the test, the recovery and the failback");
   await tellOf(vault, "report", "-o", "csv");
 
-  narrator.table("What the disaster cost", [
-    ["transactions committed / there afterwards", `${client.count} / ${count}`],
+  narrator.table("Recovery results", [
+    ["transactions committed / recovered", `${client.count} / ${count}`],
     ["work lost", `${lostSeconds.toFixed(1)} s`],
-    ["until the database answered", `${answersAfterSeconds.toFixed(0)} s`],
-    ["over the line for the way back / size of the disk", `${writeSize(bytes)} / ${writeSize(diskBytes)}`],
-    ["between the guest's end there and its start here", `${durationSeconds.toFixed(0)} s`],
+    ["time until the database responded", `${answersAfterSeconds.toFixed(0)} s`],
+    ["transferred for failback / disk size", `${writeSize(bytes)} / ${writeSize(diskBytes)}`],
+    ["failback, from VM shutdown to VM start", `${durationSeconds.toFixed(0)} s`],
   ]);
   return [
     {
-      what: "the transactions of the point are there, the first ones without a gap",
+      what: "the recovered transactions are contiguous from the first",
       isMet: isWhole && count > 0 && count <= client.count + 1,
       seen: `${count} of ${client.count}`,
     },
@@ -139,12 +139,12 @@ async function tell(lab: Lab, cluster: Cluster, shop: PlacedGuest): Promise<read
       seen: `${lostSeconds.toFixed(1)} s`,
     },
     {
-      what: "the guest is back with all that it did at the second site",
+      what: "failback preserves all transactions from the second site",
       isMet: after.isWhole && after.count === before.count && before.count > count,
       seen: `${after.count} of ${before.count} transactions`,
     },
     {
-      what: "no more than a tenth of its disk crossed the line",
+      what: "failback transfers at most a tenth of the disk",
       isMet: bytes <= diskBytes / 10,
       seen: writeSize(bytes),
     },
@@ -157,12 +157,12 @@ async function tellOf(vault: FarVault, ...words: readonly string[]): Promise<voi
   said.trim().split(/\r?\n/).forEach(say);
 }
 
-/** As a client sees them, at the second site or at home. */
+/** Counts the commits from a client at the second site (q) or the first (c). */
 async function countCommits(lab: Lab, { address }: PlacedGuest, host: "q" | "c" = "q"): Promise<Counted> {
   return JSON.parse(await lab.execute(host, [process.execPath, committer, "count", address])) as Counted;
 }
 
-/** Work that is done at the second site. */
+/** Commits more transactions at the second site. */
 async function addCommits(lab: Lab, { address }: PlacedGuest): Promise<void> {
   await lab.execute("q", [process.execPath, committer, "add", address]);
 }
@@ -171,14 +171,14 @@ async function readReturn(vault: FarVault): Promise<PlannedMove> {
   const [row] = JSON.parse(await vault.ask("report", "-o", "json")) as ControlResults["report"];
   return present(
     row?.moves.find(({ tag }) => tag === "returned"),
-    "a return in the vault's report",
+    "a failback in the vault's report",
   );
 }
 
 const newestPointOf = (view: GuestView | undefined): number =>
   Math.max(0, ...pairHosts.map((host) => view?.sides[host]?.recovery?.points[0]?.number ?? 0));
 
-/** What the hosts of the first site say of a guest that runs elsewhere. */
+/** Finds the first site's condition message for a guest that runs elsewhere. */
 function sayStandstill(view: GuestView | undefined): string | undefined {
   const conditions = pairHosts.flatMap((host) => view?.sides[host]?.report?.conditions ?? []);
   return conditions.find(({ message }) => message.includes("runs at another site"))?.message;
@@ -188,7 +188,7 @@ async function until(what: string, isSo: () => boolean): Promise<void> {
   const deadlineMs = Date.now() + patienceMs;
   while (!isSo()) {
     if (Date.now() > deadlineMs) {
-      throw new Error(`${what}: not after ${patienceMs / 1000} s`);
+      throw new Error(`${what}: timed out after ${patienceMs / 1000} s`);
     }
     await sleep(100);
   }

@@ -1,6 +1,6 @@
 /**
- * `make demo CHAPTER=disk-fault`: one disk after the other below the guest's volumes begins to fail, hangs and is repaired, under the
- * side that runs the guest and under its standby.
+ * `make demo CHAPTER=disk-fault`: the disks behind the primary's and the standby's volumes fail or hang in turn, and
+ * are repaired.
  */
 import { tenantNamespace } from "../../e2e/platform.ts";
 import { type Check } from "../checks.ts";
@@ -8,28 +8,26 @@ import { type ClusterDemo, guest, tellChapter } from "../cluster-demo.ts";
 
 async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
   const { narrator, shell } = demo;
-  narrator.announce(
-    "The disks of this guest can fail: each volume is a file system on a device that does so when it is told to",
-  );
+  narrator.announce("Enable disk fault injection: each volume is a file system on a device that fails on demand");
   await shell.show("make lab-disk-faults");
   await demo.protect();
   await demo.startClients(90);
   const first = await demo.findPrimary();
-  narrator.announce(`The disk of ${first}, which runs the guest, fails every write`);
-  demo.note(`every write fails on ${first}, which runs the guest`);
+  narrator.announce(`Fail every write to the primary's disk on ${first}`);
+  demo.note(`write errors on ${first} (primary)`);
   await shell.show(`make lab-fail-disk NODE=${first} FAULT=write`);
   await demo.waitForMove(first);
   await tellFaults(demo, first, "DiskFailed");
   await mend(demo, first);
   const second = await demo.findPrimary();
-  narrator.announce(`The disk of ${second}, which runs it now, does not answer any more`);
-  demo.note(`nothing is answered on ${second}, which runs it now`);
+  narrator.announce(`Hang the new primary's disk on ${second}`);
+  demo.note(`hung disk on ${second} (primary)`);
   await shell.show(`make lab-fail-disk NODE=${second} FAULT=hang`);
   await demo.waitForMove(second);
   await mend(demo, second);
   const standby = (await demo.readReady()).status?.standby?.node ?? "";
-  narrator.announce(`The disk of the standby on ${standby} fails every write`);
-  demo.note(`every write fails on ${standby}, the standby`);
+  narrator.announce(`Fail every write to the standby's disk on ${standby}`);
+  demo.note(`write errors on ${standby} (standby)`);
   await shell.show(`make lab-fail-disk NODE=${standby} FAULT=write`);
   await tellFaults(demo, standby, "DiskFailed");
   await shell.show(`kubectl get protectedvms --namespace ${tenantNamespace}`);

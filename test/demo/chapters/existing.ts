@@ -1,17 +1,17 @@
 /**
- * `make demo CLUSTER=existing`, and with more faults `make e2e CLUSTER=existing`: Twinrun on the cluster of your KUBECONFIG,
- * which has KubeVirt and Multus. A guest there is protected, faults that an API can cause are done to it, and a client with one
- * connection counts. Exit status 1 when it saw anything wrong.
+ * `make demo CLUSTER=existing`, or with more faults `make e2e CLUSTER=existing`: runs Twinrun on the cluster in
+ * KUBECONFIG, which needs KubeVirt and Multus. Protects a VM and injects faults through the API while a client verifies
+ * every reply on a single connection. Exits with 1 if the client sees an error.
  *
- * The environment says what is particular to the cluster:
+ * Environment variables (defaults in parentheses):
  *
- *   GUEST            a manifest with one ProtectedVM (config/samples/existing-cluster.yaml unless told, which must be adapted)
- *   ADDRESS          where its guest answers numbered lines, HOST:PORT (10.77.0.60:7000)
- *   CLIENT           what runs a command where the guest is to be reached (kubectl exec of the sample's pod)
- *   IMAGE_REGISTRY   where the images are, the name of a folder in it included (docker.io/twinrun)
- *   HELM_ARGS        more for helm install, e.g. --set quorum.store=lease with fewer than three nodes
+ *   GUEST            manifest with one ProtectedVM (config/samples/existing-cluster.yaml, which must be adapted)
+ *   ADDRESS          HOST:PORT of the guest's counting service (10.77.0.60:7000)
+ *   CLIENT           prefix that runs a command where the VM is reachable (kubectl exec in the sample's pod)
+ *   IMAGE_REGISTRY   registry and path of the images (docker.io/twinrun)
+ *   HELM_ARGS        extra arguments for helm install, e.g. --set quorum.store=lease with fewer than three nodes
  *
- * A Twinrun that is installed already is used as it is, and stays.
+ * An existing Twinrun installation is reused and left in place.
  */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
@@ -51,13 +51,13 @@ const { name, namespace = "default" } = present(
 ).metadata;
 const place = `--namespace ${namespace}`;
 
-/** What the client saw so far. */
+/** The client's results so far. */
 type CountingReport = {
   readonly repliesCount: number;
-  /** The first thing that was wrong, after which it asks no more. */
+  /** The first error, after which the client sends no more requests. */
   readonly fault: string | null;
   readonly longestWaitMs: number;
-  /** The wait that is going on. */
+  /** Age of the outstanding request. */
   readonly waitsMs: number;
 };
 
@@ -68,9 +68,7 @@ const clientPrefix = orElse(CLIENT, `kubectl exec --stdin ${place} client --`);
 type Fault = {
   readonly what: string;
   readonly command: (vm: ProtectedVm) => string;
-  /** Whether another side runs the guest afterwards. */
   readonly moves: boolean;
-  /** Part of the demo as well. */
   readonly shown?: true;
 };
 
@@ -80,13 +78,13 @@ const component = (of: string): string => `--namespace twinrun --selector app.ku
 
 const faults: readonly Fault[] = [
   {
-    what: "a user asks for a switchover",
+    what: "Request a switchover",
     moves: true,
     shown: true,
     command: () => `kubectl twinrun switchover ${name} ${place} --wait`,
   },
   {
-    what: "the pod that runs the guest is deleted by force",
+    what: "Force-delete the primary's pod",
     moves: true,
     shown: true,
     command: (vm) => {
@@ -97,33 +95,33 @@ const faults: readonly Fault[] = [
     },
   },
   {
-    what: "the standby's VirtualMachineInstance is deleted by hand",
+    what: "Delete the standby's VMI",
     moves: false,
     command: (vm) => `kubectl delete vmi --namespace ${vmiOf(vm, "standby").namespace} ${vmiOf(vm, "standby").name}`,
   },
   {
-    what: "the primary's VirtualMachineInstance is deleted by hand",
+    what: "Delete the primary's VMI",
     moves: true,
     command: (vm) => `kubectl delete vmi --namespace ${vmiOf(vm, "primary").namespace} ${vmiOf(vm, "primary").name}`,
   },
   {
-    what: "a user asks for a failover",
+    what: "Request a failover",
     moves: true,
     command: () => `kubectl twinrun failover ${name} ${place} --yes --wait`,
   },
   {
-    what: "both operators are deleted",
+    what: "Delete both operator pods",
     moves: false,
     command: () => `kubectl delete pod ${component("operator")} --grace-period 0 --force`,
   },
   {
-    what: "all replicas of the quorum service are deleted",
+    what: "Delete all quorum pods",
     moves: false,
     command: () => `kubectl delete pod ${component("quorum")} --grace-period 0 --force`,
   },
 ];
 
-/** kubectl finds it as a plugin. */
+/** Puts the plugin on the PATH for kubectl. */
 async function linkPlugin(): Promise<void> {
   await shell.show('mkdir -p build/bin && ln -sf "$PWD/src/main/kubectl-twinrun.sh" build/bin/kubectl-twinrun');
   narrator.say("$ export PATH=$PWD/build/bin:$PATH");
@@ -131,12 +129,12 @@ async function linkPlugin(): Promise<void> {
 }
 
 async function installTwinrun(): Promise<void> {
-  narrator.announce("Twinrun on the cluster of KUBECONFIG");
+  narrator.announce("Install Twinrun on the cluster in KUBECONFIG");
   await linkPlugin();
   await shell.show("kubectl get kubevirts --all-namespaces");
   const releases = execFileSync("helm", ["list", "--all-namespaces", "--short", "--filter", "^twinrun$"]).toString();
   if (releases.trim() !== "") {
-    narrator.say("it is installed already");
+    narrator.say("Twinrun is already installed");
     return;
   }
   const images = `image.repository=${registry}/twinrun,hook.image.repository=${registry}/twinrun-hook`;
@@ -144,7 +142,7 @@ async function installTwinrun(): Promise<void> {
   await shell.show(`helm install twinrun charts/twinrun --namespace twinrun --create-namespace ${wait}`);
 }
 
-/** The client's program needs nothing but Node, and is given as an argument: it may be started in a pod. */
+/** Runs the counting client. Its source needs only Node and is passed as an argument, so that it can run in a pod. */
 class CountingClient {
   readonly #child: ChildProcess;
   #latest: CountingReport = { repliesCount: 0, fault: null, longestWaitMs: 0, waitsMs: 0 };
@@ -170,14 +168,17 @@ class CountingClient {
       const last = lines.at(-1);
       this.#latest = last === undefined ? this.#latest : (JSON.parse(last) as CountingReport);
     });
-    this.#child.on("exit", () => (this.#latest = { ...this.#latest, fault: this.#latest.fault ?? "the client ended" }));
+    this.#child.on(
+      "exit",
+      () => (this.#latest = { ...this.#latest, fault: this.#latest.fault ?? "the client exited" }),
+    );
   }
 
   get report(): CountingReport {
     return this.#latest;
   }
 
-  /** Resolves when it got so many more replies; a failure says what it saw instead. */
+  /** Waits for `count` more replies, or throws the client's error. */
   async waitForReplies(count: number): Promise<void> {
     const wanted = this.#latest.repliesCount + count;
     while (this.#latest.repliesCount < wanted) {
@@ -197,7 +198,7 @@ class CountingClient {
 
 const readVm = (): ProtectedVm => readJson("get", "protectedvm", name, "--namespace", namespace) as ProtectedVm;
 
-/** Ready, in this term of the pair or a later one. */
+/** Waits until the VM is Ready in this term or a later one. */
 async function waitUntilReady(term = 0): Promise<ProtectedVm> {
   const deadlineMs = Date.now() + readyMsMax;
   for (;;) {
@@ -213,10 +214,10 @@ async function waitUntilReady(term = 0): Promise<ProtectedVm> {
   }
 }
 
-/** A guest that boots for the first time takes its time. */
+/** Retries, because a guest's first boot is slow. */
 async function connectClient(): Promise<CountingClient> {
   const deadlineMs = Date.now() + readyMsMax;
-  narrator.say(`a client of ${address} is started by: ${clientPrefix} node ...`);
+  narrator.say(`starting a client of ${address}: ${clientPrefix} node ...`);
   for (;;) {
     const client = new CountingClient();
     try {
@@ -234,7 +235,7 @@ async function connectClient(): Promise<CountingClient> {
 
 async function tell(): Promise<readonly Check[]> {
   await installTwinrun();
-  narrator.announce("A guest is asked for");
+  narrator.announce("Create a protected VM");
   const startedAtMs = Date.now();
   await shell.show(`sed s,docker.io/twinrun/,${registry}/, ${manifest} | kubectl apply --filename -`);
   await waitUntilReady();
@@ -247,7 +248,7 @@ async function tell(): Promise<readonly Check[]> {
       const before = await waitUntilReady();
       narrator.announce(what);
       await shell.show(command(before));
-      // What is said right after a fault is what was before it.
+      // The status is stale right after a fault.
       await sleep(3_000);
       await waitUntilReady((before.status?.term ?? 0) + Number(moves));
       await shell.show(`kubectl twinrun status ${place}`);
@@ -258,14 +259,14 @@ async function tell(): Promise<readonly Check[]> {
     const { repliesCount, fault, longestWaitMs } = client.report;
     narrator.table("What the client saw", [
       ["replies over one connection, each checked", String(repliesCount)],
-      ["faults done to the guest", String(done.length)],
-      ["anything wrong", fault ?? "nothing"],
+      ["faults injected", String(done.length)],
+      ["errors", fault ?? "none"],
       ["longest wait for a reply", `${longestWaitMs} ms`],
       ["apply to protected", `${(readyMs / 1000).toFixed(1)} s`],
     ]);
   }
   const { fault } = client.report;
-  const what = "the client's connection stays open and gets every answer once, in order";
+  const what = "the client's connection stays open and gets every reply once, in order";
   return [{ what, isMet: fault === null, seen: fault ?? "" }];
 }
 

@@ -1,6 +1,6 @@
 /**
- * `make demo CHAPTER=hosts`: two hosts, a quorum and a client in namespaces of this machine, two guests that survive what is done to
- * them, and at the end a table of what their clients saw. Exit status 1 when a client saw anything wrong, or an act did not end.
+ * `make demo CHAPTER=hosts`: runs two hosts, a quorum and a client in local namespaces, injects faults under two
+ * guests, and prints the clients' results. Exits with 1 if a client sees an error or a step does not complete.
  *
  *   node test/demo/chapters/hosts.ts [--measure SECONDS] [--keep-logs DIRECTORY] [--traces DIRECTORY] [--json FILE]
  */
@@ -16,7 +16,7 @@ import { type Check, checkClients, checkOfStop, checkPgbench, concludeDemo, conc
 import { Narrator } from "../narrator.ts";
 import { DemoStory, type StoryResult } from "../story.ts";
 
-/** `make traces` looks there. */
+/** Read by `make traces`. */
 const tracesOfDemo = join(import.meta.dirname, "../../../build/demo");
 const narrator = new Narrator();
 const say = (line: string): void => {
@@ -70,11 +70,11 @@ function listChecks(result: StoryResult, traces: TraceVerdict): readonly Check[]
   const differing = differingBlocks.filter(({ count }) => count > 0);
   return [
     checkClients(sumVerdicts(witnesses)),
-    checkPgbench("on an unprotected guest", alone.pgbench),
-    checkPgbench("on a protected guest", guarded.pgbench),
+    checkPgbench("on an unprotected VM", alone.pgbench),
+    checkPgbench("on a protected VM", guarded.pgbench),
     checkPgbench("while its QEMU is killed", underFire),
     {
-      what: "the disks of both hosts are equal in the end",
+      what: "the disks of both hosts are identical at the end",
       isMet: differing.length === 0,
       seen: differing.map(({ disk, count }) => `${count} blocks of ${disk} differ`).join(", "),
     },
@@ -93,7 +93,7 @@ function printResult(result: StoryResult, traces: TraceVerdict): void {
     ["connections opened / survived", `${verdicts.connections} / ${verdicts.survived}`],
     ["replies, each checked", String(verdicts.replies)],
     ["lost / duplicated / reordered", `${verdicts.lost} / ${verdicts.duplicated} / ${verdicts.reordered}`],
-    ["connections broken / wrong answers", `${verdicts.broken} / ${verdicts.wrong}`],
+    ["connections broken / wrong replies", `${verdicts.broken} / ${verdicts.wrong}`],
     ["transactions lost (pgbench through kill -9)", `${underFire.lostCount} of ${underFire.transactionsCount}`],
     ["accounts, tellers, branches, history", underFire.sumsAgree ? "agree" : "DISAGREE"],
     ...result.differingBlocks.map(
@@ -102,25 +102,25 @@ function printResult(result: StoryResult, traces: TraceVerdict): void {
     ["every step of the engines, replayed in the model", traces.accepted ? "accepted" : "REFUSED"],
   ]);
   narrator.table(
-    "What happened to the guests",
+    "Faults and failovers",
     result.incidents.map(({ what, guest, takeover, clientWaitMs }) => [
       `${what}, ${guest}`,
       (takeover === undefined
-        ? "no takeover needed"
-        : `runs elsewhere after ${takeover.totalMs} ms, ${takeover.detectionMs} ms of it to notice`) +
-        `; longest wait of a client ${clientWaitMs === 0 ? "below 100" : clientWaitMs.toFixed(0)} ms`,
+        ? "no failover needed"
+        : `failover in ${takeover.totalMs} ms, including ${takeover.detectionMs} ms for detection`) +
+        `; longest client wait ${clientWaitMs === 0 ? "below 100" : clientWaitMs.toFixed(0)} ms`,
     ]),
   );
-  narrator.table("What protection costs", [
+  narrator.table("Protection overhead", [
     compare("synced request, 1 client (per s)", alone.synced.perSecond, guarded.synced.perSecond),
-    ["  p50 latency", `${alone.synced.latency.p50Ms} ms alone, ${guarded.synced.latency.p50Ms} ms protected`],
+    ["  p50 latency", `${alone.synced.latency.p50Ms} ms unprotected, ${guarded.synced.latency.p50Ms} ms protected`],
     compare("redis SET, 50 clients (per s)", alone.redis.perSecond, guarded.redis.perSecond),
     compare("pgbench, 2 clients (tps)", alone.pgbench.tps, guarded.pgbench.tps),
     ...result.added.map(
       ({ guest, p50Ms, p99Ms }) =>
         [
           `added latency, ${guest}`,
-          `${p50Ms.toFixed(1)} ms p50, ${p99Ms.toFixed(1)} ms p99 (engine's figure)`,
+          `${p50Ms.toFixed(1)} ms p50, ${p99Ms.toFixed(1)} ms p99 (reported by the engine)`,
         ] as const,
     ),
   ]);
@@ -136,7 +136,7 @@ function printResult(result: StoryResult, traces: TraceVerdict): void {
 
 function compare(name: string, alone: number, guarded: number): readonly [string, string] {
   const share = alone === 0 ? "-" : `${((100 * guarded) / alone).toFixed(0)} %`;
-  return [name, `${alone.toFixed(1)} alone, ${guarded.toFixed(1)} protected (${share})`];
+  return [name, `${alone.toFixed(1)} unprotected, ${guarded.toFixed(1)} protected (${share})`];
 }
 
 concludeOnSignal(narrator);

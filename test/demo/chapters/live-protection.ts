@@ -11,12 +11,12 @@ import { type Check } from "../checks.ts";
 import { address, type ClusterDemo, guest, tellChapter } from "../cluster-demo.ts";
 
 const place = `--namespace ${tenantNamespace}`;
-/** pgbench is to work until the takeover is over. */
+/** Long enough for pgbench to outlast the takeover. */
 const pgbenchSeconds = 180;
 
-/** Resolves with its node when PostgreSQL answers. */
+/** Returns the VM's node once PostgreSQL responds. */
 async function startMachine(demo: ClusterDemo): Promise<string> {
-  demo.narrator.announce("An ordinary VirtualMachine with PostgreSQL runs, without Twinrun");
+  demo.narrator.announce("Start an ordinary VirtualMachine with PostgreSQL, without Twinrun");
   await demo.apply("demo.yaml", buildMachine({ name: guest, kind: "debian", address }));
   await demo.waitForDatabase();
   await demo.shell.show(`kubectl get vmi ${place}`);
@@ -29,17 +29,17 @@ async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
   const source = await startMachine(demo);
   const target = source === "node-a" ? "node-b" : "node-a";
   await demo.startClients(pgbenchSeconds);
-  narrator.announce(`It is protected while it works: the guest moves to ${target}, and ${source} gets the standby`);
-  demo.note("the guest is protected");
+  narrator.announce(`Protect the running VM: it migrates to ${target}, and ${source} gets the standby`);
+  demo.note("live protection");
   const startedAtMs = Date.now();
   await shell.show(`kubectl twinrun protect ${guest} ${place} --nodes ${source},${target} --wait --timeout 10m`);
   const { status = {} } = await demo.readReady();
   const { phase, pauseMs } = status.liveProtection ?? {};
   demo.addRow("from the command to protected", `${((Date.now() - startedAtMs) / 1000).toFixed(1)} s`);
-  demo.addRow("the guest stood still for its move", pauseMs === undefined ? "not measured" : `${pauseMs} ms`);
+  demo.addRow("VM pause during migration", pauseMs === undefined ? "not measured" : `${pauseMs} ms`);
   await shell.show(`kubectl twinrun status ${place}`);
-  narrator.announce(`${target} loses its power: the guest goes on where it began`);
-  demo.note("the node loses power");
+  narrator.announce(`Power off ${target}: the VM fails over to its original node`);
+  demo.note("power off");
   await shell.show(`make lab-power-off NODE=${target}`);
   await demo.waitForMove(target);
   await shell.show(`kubectl twinrun status ${place}`);
@@ -47,7 +47,7 @@ async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
   await demo.readReady();
   await shell.show(`kubectl twinrun events ${place}`);
   const moved = {
-    what: "the guest comes under protection by a move to the second node",
+    what: "live protection migrates the VM to the second node",
     isMet: phase === "Moved" && status.primary?.node === target,
     seen: JSON.stringify(status.liveProtection ?? null),
   };

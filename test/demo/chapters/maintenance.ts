@@ -1,6 +1,6 @@
 /**
- * `make demo CHAPTER=maintenance`: the node that runs a guest is to be serviced. It is emptied, switched off and on, and put back
- * to work, and the guest has two copies but for moments.
+ * `make demo CHAPTER=maintenance`: drains the primary node, power-cycles it and returns it to service. The guest is
+ * only briefly without a standby.
  */
 import { tenantNamespace } from "../../e2e/platform.ts";
 import { type Check } from "../checks.ts";
@@ -8,22 +8,22 @@ import { type ClusterDemo, tellChapter } from "../cluster-demo.ts";
 
 async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
   const { narrator, shell } = demo;
-  // Any two of the three nodes: the one that is serviced can be spared.
+  // Allow any two of the three nodes, so that one can be drained.
   await demo.protect({ nodeSelector: { "kubernetes.io/os": "linux" } });
   await demo.startClients(90);
   const node = await demo.findPrimary();
-  narrator.announce(`${node} runs the guest and is to be serviced: everything that is protected leaves it`);
-  demo.note("the node is emptied");
+  narrator.announce(`Begin maintenance on the primary node, ${node}: all replicas move off it`);
+  demo.note("node drain");
   await shell.show(`kubectl twinrun maintenance ${node} begin --reason "new memory" --yes`);
   await shell.show(`kubectl twinrun maintenance ${node} status`);
   await shell.show(`kubectl twinrun status --namespace ${tenantNamespace}`);
-  narrator.announce("It is switched off, serviced, and switched on");
-  demo.note("the node is off");
+  narrator.announce("Power the node off and on");
+  demo.note("node off");
   await shell.show(`make lab-power-off NODE=${node}`);
   await shell.show(`kubectl get protectedvms --namespace ${tenantNamespace}`);
   await shell.show(`make lab-power-on NODE=${node}`);
-  narrator.announce(`${node} works again`);
-  demo.note("the node works again");
+  narrator.announce(`Return ${node} to service`);
+  demo.note("node back in service");
   await shell.show(`kubectl twinrun maintenance ${node} end`);
   await demo.findPrimary();
   await shell.show(`kubectl twinrun events --namespace ${tenantNamespace}`);

@@ -1,6 +1,6 @@
 /**
- * `make demo CHAPTER=monitoring`: a web shop and its database have probes. The disk below the database gets slow; Twinrun names the
- * volume, and offers a command that makes the shop fast again.
+ * `make demo CHAPTER=monitoring`: probes monitor a web shop and its database. When the database's disk slows down,
+ * Twinrun identifies the volume and suggests a command that restores the response time.
  */
 import {
   buildDatabase,
@@ -22,20 +22,20 @@ async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
   const monitored = new MonitoredShop(demo.cluster, demo.client);
   const measure = async (): Promise<number> => {
     const ms = await monitored.measureOrders();
-    narrator.say(`a customer outside waits ${ms} ms for an order`);
+    narrator.say(`an external client waits ${ms} ms for an order`);
     return ms;
   };
-  narrator.announce("A database is asked for, with a probe that writes. Its disks can be made slow");
+  narrator.announce("Create a database VM with a write probe and disk fault injection");
   await shell.show("make lab-disk-faults");
   await demo.apply("database.yaml", buildDatabase());
   const place = await monitored.findDatabase();
-  narrator.announce("A web shop is asked for, with a probe that orders. It depends on the database");
+  narrator.announce("Create a web shop that depends on the database, with a probe that places orders");
   await demo.apply("shop.yaml", buildShop(place.node));
   await monitored.waitUntilWell();
   const beforeMs = await measure();
   await shell.show(`kubectl twinrun slow ${inNamespace}`);
 
-  narrator.announce(`Somebody else keeps the disk of ${place.node} busy, on which the database runs`);
+  narrator.announce(`Saturate the disk of the database's node, ${place.node}, with another workload`);
   await shell.show(`make lab-fail-disk NODE=${place.node} FAULT=crowded`);
   await monitored.waitUntilSlow();
   const duringMs = await measure();
@@ -48,13 +48,13 @@ async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
     return checkFindings(found, place);
   }
 
-  narrator.announce("The command that the shop's status offers is applied. The disk stays slow");
+  narrator.announce("Run the command suggested in the shop's status. The disk stays slow");
   await shell.show(command);
   const afterMs = await measure();
   await monitored.waitUntilInTime();
   await shell.show(`kubectl twinrun slow ${inNamespace}`);
   await shell.show(`make lab-repair-disk NODE=${place.node}`);
-  narrator.table("How long the customer waited for an order (median)", [
+  narrator.table("Order latency (median)", [
     ["before", `${beforeMs} ms`],
     ["with the slow disk", `${duringMs} ms`],
     ["after the remedy", `${afterMs} ms`],

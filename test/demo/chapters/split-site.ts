@@ -1,6 +1,6 @@
 /**
- * `make demo CHAPTER=split-site`: two nodes stand for two buildings and the third for the place of the quorum's odd member. First a
- * building loses its power, then the lines between the two are cut while both are alive.
+ * `make demo CHAPTER=split-site`: two nodes represent two sites, and the third the witness site. First one site loses
+ * power, then the links between the sites are cut while both are up.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type KubeObject } from "../../../src/platform/kube/kube-object.ts";
@@ -9,7 +9,7 @@ import { type Check } from "../checks.ts";
 import { type ClusterDemo, guest, tellChapter } from "../cluster-demo.ts";
 
 const zone = "topology.kubernetes.io/zone";
-/** The copy goes over either. */
+/** Replication can use either network. */
 const networks = ["replication", "management"] as const;
 const sites = { north: "node-a", south: "node-b" } as const;
 
@@ -22,7 +22,7 @@ const campus = {
 
 async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
   const { narrator, shell } = demo;
-  narrator.announce("Two buildings, north and south, with a node each");
+  narrator.announce("Define two sites, north and south, with one node each");
   for (const [site, node] of Object.entries(sites)) {
     await shell.show(`kubectl label node ${node} ${zone}=${site} --overwrite`);
   }
@@ -42,34 +42,34 @@ async function tell(demo: ClusterDemo): Promise<readonly Check[]> {
 async function loseSite(demo: ClusterDemo): Promise<void> {
   const { narrator, shell } = demo;
   const lost = await demo.findPrimary();
-  narrator.announce(`The building of ${lost}, which runs the guest, loses its power`);
-  demo.note("a site is lost");
+  narrator.announce(`Power off the primary's site (${lost})`);
+  demo.note("site failure");
   await shell.show(`make lab-power-off NODE=${lost}`);
   const { status } = await demo.waitForMove(lost);
-  narrator.say(`${status?.primary?.node ?? ""} goes on: ${status?.lastFailover?.cause ?? ""}`);
+  narrator.say(`${status?.primary?.node ?? ""} took over: ${status?.lastFailover?.cause ?? ""}`);
   await sleep(3_000);
-  narrator.announce(`${lost} gets its power back; the guest has its second copy in the same building as before`);
-  demo.note("the site comes back");
+  narrator.announce(`Power on ${lost} to restore the standby at its site`);
+  demo.note("site rejoins");
   await shell.show(`make lab-power-on NODE=${lost}`);
   await sleep(2_000);
   await demo.findPrimary();
   await shell.show(`kubectl twinrun status --namespace ${tenantNamespace}`);
 }
 
-/** Both sites are alive and both reach the quorum, which lets exactly one go on. */
+/** Both sites are up and reach the quorum, which lets exactly one continue. */
 async function cutLine(demo: ClusterDemo): Promise<void> {
   const { narrator, shell } = demo;
   const line = (network: string): string => `NODE=${sites.north} NETWORK=${network} PEER=${sites.south}`;
-  narrator.announce("Both lines between the buildings are cut, and both are alive");
-  demo.note("the lines between the sites are cut");
+  narrator.announce("Cut both links between the sites while both sites are up");
+  demo.note("site links cut");
   for (const network of networks) {
     await shell.show(`make lab-cut-link ${line(network)}`);
   }
   const { status } = await demo.cluster.waitForProtectedVm(guest, (vm) => !isReady(vm));
-  narrator.say(`${status?.primary?.node ?? ""} runs the guest, and the other one does not`);
+  narrator.say(`${status?.primary?.node ?? ""} runs the VM, and the other node does not`);
   await sleep(5_000);
-  narrator.announce("The lines are mended");
-  demo.note("the lines are mended");
+  narrator.announce("Restore the links");
+  demo.note("site links restored");
   for (const network of networks) {
     await shell.show(`make lab-restore-link ${line(network)}`);
   }
