@@ -1,6 +1,6 @@
 /**
- * What KVM itself writes into a guest's memory is in the next checkpoint: the guest's clock, the time that was stolen from it, the
- * interrupts that it need not acknowledge. So are pages that went to swap and came back. The kernel tells that each of them happened.
+ * Tests that the next checkpoint includes KVM's own writes to guest memory (kvmclock, steal time, paravirtual EOI) and
+ * pages that were swapped out and in. The kernel confirms that each case occurred.
  */
 import { afterEach, expect, test } from "@jest/globals";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";

@@ -1,6 +1,6 @@
 /**
- * Real agents migrate a guest on KVM whose network card the kernel serves (vhost-net), as KubeVirt starts one, into a QEMU
- * that serves the card itself. libvirt and the API server are played.
+ * Tests that real agents migrate a KVM guest with vhost-net, as KubeVirt starts it, into a QEMU without vhost. libvirt
+ * and the API server are fakes.
  */
 import { expect, test } from "@jest/globals";
 import { readdirSync, readFileSync } from "node:fs";
@@ -10,14 +10,14 @@ import { findMemories } from "../integration/migrated-memory.ts";
 import { MIGRATION_PATIENCE_MS, type MigrationStory, tellMigration } from "../integration/migration-story.ts";
 import { startPlayedPlane } from "./played-plane.ts";
 
-/** When QEMU loads a guest, KVM writes the time of its boot into the guest's memory anew. */
+/** KVM rewrites the boot time in guest memory when QEMU loads the guest. */
 const WALL_CLOCK_BYTES = 12;
 const options = { vhost: true, vcpuCount: 2, nicQueuesCount: 2, memoryMiB: 128 };
 
 const listThreadNames = (pid: number): readonly string[] =>
   readdirSync(`/proc/${pid}/task`).map((tid) => readFileSync(`/proc/${pid}/task/${tid}/comm`, "utf8").trim());
 
-/** QEMU falls back on serving the card itself if vhost does not start. */
+/** QEMU falls back to user-space virtio if vhost does not start. */
 async function isVhostStarted(story: MigrationStory): Promise<boolean | undefined> {
   const path = present(/^(\S+) \[virtio-net\]/m.exec(await story.askSource("info virtio"))?.[1], "the card");
   return (await story.source.execute("x-query-virtio-status", { path }))["vhost-started"];
@@ -42,7 +42,7 @@ async function moveGuest(story: MigrationStory): Promise<void> {
     sentCount = story.countPackets("a").sentCount;
     // Since Linux 6.4 the workers of vhost, one for each pair of queues, are threads of QEMU.
     expect(listThreadNames(source).filter((name) => name === `vhost-${source}`)).toHaveLength(options.nicQueuesCount);
-    // What vhost writes into the guest's memory is known to QEMU only by vhost's own log.
+    // QEMU learns of vhost's writes to guest memory only from vhost's dirty log.
     expect(memories.measureDifference()).toBeLessThanOrEqual(WALL_CLOCK_BYTES);
   });
   expect(await story.readOutcome()).toMatchObject({ phase: "Moved" });
@@ -52,7 +52,7 @@ async function moveGuest(story: MigrationStory): Promise<void> {
 }
 
 test(
-  "a guest with vhost goes on with it after a broken switch, is protected without it in the next, and survives its new node",
+  "a guest keeps vhost after a failed cutover, is protected without it on retry, and survives the loss of its new node",
   () =>
     tellMigration(
       async (story) => {

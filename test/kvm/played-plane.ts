@@ -1,4 +1,4 @@
-/** A control plane for the agents of a PodCluster in the machine of `make kvm`, which has no kube-apiserver and no time for one. */
+/** Fake control plane for a PodCluster's agents in the `make kvm` machine, which is too slow for kube-apiserver. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type Json, mergeJson, readObjects, readPath } from "../../src/lib/json-merge.ts";
@@ -6,7 +6,7 @@ import { PlayedApiServer } from "../fixtures/cluster/fake-api-server.ts";
 import { type Lab } from "../lab/hosts.ts";
 import { type PodPlane } from "../lab/pod-cluster.ts";
 
-/** As for a GuestPair: each agent applies its own item of `sides`, and a change of the spec is a new generation. */
+/** Merges like a GuestPair: each agent applies its own item of `sides`, and a spec change increments the generation. */
 function mergePair(pair: Json, patch: Json): Json {
   const applied = readObjects(patch, "status", "sides");
   const others = readObjects(pair, "status", "sides").filter(({ node }) =>

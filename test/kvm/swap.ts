@@ -19,6 +19,6 @@ export function swapOut(pid: number): void {
   closeSync(pidfd);
 }
 
-/** Pages that went to swap, or came back, since this machine started. */
+/** Counts the pages swapped in or out since boot. */
 export const countSwapped = (direction: "in" | "out"): number =>
   Number(new RegExp(`^pswp${direction} (\\d+)$`, "m").exec(readFileSync("/proc/vmstat", "utf8"))?.[1]);

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs tests on real KVM, on any machine: a QEMU emulates a processor with AMD's virtualization, Debian 13 boots on it and loads the
+# Runs tests on real KVM, on any machine: a QEMU emulates a CPU with AMD's virtualization, Debian 13 boots on it and loads the
 # kernel's own KVM, and the tests run in there on a copy of this checkout, with guests of their own.
 #
 #   usage: run.sh FILE.test.ts... [JEST_OPTION...]      tests, by jest; --outputFile=PATH is a path on this machine
@@ -7,8 +7,8 @@
 #
 #   KERNEL=trixie          or backports or bookworm, see disk.sh
 #   TWINRUN_SLOWNESS=10    how many times as long limits are; 1 for tests that hold a guest's clock against Node's
-#   MINUTES=120            after which it is given up
-#   CONSOLE=FILE           gets what the machine's kernel says
+#   MINUTES=120            timeout
+#   CONSOLE=FILE           receives the machine's kernel log
 #
 # All of that is emulated and thirty times slower than a machine, so every limit of time in there is TWINRUN_SLOWNESS times as long
 # (slow-time.ts).
@@ -28,7 +28,7 @@ jest=(node_modules/.bin/node --disable-warning=ExperimentalWarning --experimenta
   -c config/tools/jest.mjs --runInBand --verbose)
 
 machine=(
-  # One processor: with two, on a busy host, the kernel in there crashed in tests that run two guests at once.
+  # One CPU: with two, on a busy host, the kernel in there crashed in tests that run two guests at once.
   -accel "tcg,tb-size=1024" -machine q35 -smp 1 -m 4096
   # la57: each level of page tables is walked for each level of the guest's. erms, fsrm: memory would be copied byte by byte.
   -cpu "max,la57=off,erms=off,fsrm=off"
@@ -51,7 +51,7 @@ write_job() {
     esac
   done
   echo "date -s @$(date +%s) >/dev/null"
-  # A processor that looks out for its guest's next interrupt in a loop costs as much here as one that works.
+  # Under emulation, halt polling costs as much CPU time as real work.
   echo "echo 0 >/sys/module/kvm/parameters/halt_poll_ns"
   # The QEMU of a pod is not root. KubeVirt gives it these two devices.
   echo "modprobe vhost_net && chmod 666 /dev/kvm /dev/vhost-net"
@@ -86,7 +86,7 @@ run_machine() {
     -serial "file:$console" "${drives[@]}" "$@"
 }
 
-# Booting takes half a minute, and one boot in seven stands still: its emulation lost a timer's interrupt. So each kernel does
+# Booting takes half a minute, and one boot in seven hangs: its emulation lost a timer's interrupt. So each kernel does
 # it once, and from then on the machine starts where it waits for its disks.
 boot_once() {
   local try
@@ -108,7 +108,7 @@ boot_once() {
   exit 1
 }
 
-# What the monitor of a machine that boots is told, once it is up or will not be.
+# Monitor commands to send once the boot has succeeded or failed.
 order_state() {
   local waited
   for ((waited = 0; waited < 400; waited++)); do
@@ -130,9 +130,9 @@ order_state() {
   make_checkout "$@"
   truncate -s 16M "$work/results.tar"
   run_machine "$work/checkout.ext4" "$work/results.tar" -serial stdio -incoming "file:$state" ||
-    say "given up after ${MINUTES:-120} minutes, or its QEMU failed"
+    say "timed out after ${MINUTES:-120} minutes, or its QEMU failed"
   if ! status=$(tar xOf "$work/results.tar" ./status 2>/dev/null); then
-    say "the machine did not come to its end; its kernel said last:"
+    say "the machine did not finish; last kernel messages:"
     tail -n 20 "$console" >&2
     exit 1
   fi

@@ -1,10 +1,9 @@
 /**
- * Loaded into every Node of the machine before anything else: its timers run, and its stopwatch stands, TWINRUN_SLOWNESS times
- * as long. So each limit of the product and of its tests allows for a machine that is so many times slower, and none has to be
- * known here.
+ * Time scaling, preloaded into every Node process in the KVM test machine. Timers and performance.now() run
+ * TWINRUN_SLOWNESS times slower, which scales every timeout of the product and the tests without listing them here.
  *
- * What only waits (node:timers/promises) waits as long as ever, and the time of day is right, as logs and certificates need it. A
- * test that holds a guest's clock against Node's own wants TWINRUN_SLOWNESS=1.
+ * Plain sleeps (node:timers/promises) are unchanged, as is the wall clock, which logs and certificates need. A test
+ * that compares a guest's clock with Node's needs TWINRUN_SLOWNESS=1.
  */
 const slowness = Number(process.env["TWINRUN_SLOWNESS"] ?? 1);
 

@@ -1,7 +1,7 @@
 /**
- * Most of the start of a Node in the machine would go into stripping types. As a program, this file strips them beforehand, outside,
- * into build/stripped of the checkout that it is given. Loaded into a Node of the machine, it makes that Node take the code
- * from there.
+ * Ahead-of-time type stripping, which would otherwise dominate Node's startup in the KVM test machine. Run on the host,
+ * this file writes build/stripped in the given checkout. Preloaded in the machine, it makes Node load modules from
+ * there.
  */
 import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { registerHooks, stripTypeScriptTypes } from "node:module";
