@@ -1,7 +1,4 @@
-/**
- * What runs the guests of the tests: QEMU's emulation, which every machine has, or KVM when the environment says
- * `TWINRUN_ACCELERATOR=kvm` (make kvm does, in a machine of its own).
- */
+/** Accelerator for test guests: TCG by default, or KVM with `TWINRUN_ACCELERATOR=kvm` (set by `make kvm`). */
 import { assert } from "../../src/lib/assert.ts";
 
 export type Accelerator = { readonly name: "tcg" | "kvm"; readonly processor: "max" | "host" };

@@ -1,4 +1,4 @@
-/** Asks an agent over its unix socket, as an operator's tool on the host would. */
+/** Client for an agent's Unix socket API. */
 import { request } from "node:http";
 import { join } from "node:path";
 import { type GuestStatus } from "../../src/agent/guest-status.ts";
@@ -16,7 +16,7 @@ export type AgentStatus = {
 
 type Answer = { readonly status: number; readonly body: string };
 
-/** Undefined while there is no agent, or one that does not answer. */
+/** Returns undefined if the agent is absent or unresponsive. */
 export async function readAgentStatus(runDirectory: string): Promise<AgentStatus | undefined> {
   const answer = await ask(runDirectory, "GET", "/status");
   return answer?.status === 200 ? (JSON.parse(answer.body) as AgentStatus) : undefined;
@@ -26,13 +26,13 @@ export async function readAgentMetrics(runDirectory: string): Promise<string | u
   return (await ask(runDirectory, "GET", "/metrics"))?.body;
 }
 
-/** Undefined while there is no agent, or one that does not answer. */
+/** Returns undefined if the agent is absent or unresponsive. */
 export async function readAgentFigures(
   runDirectory: string,
   guests: readonly string[],
 ): Promise<NodeStats | undefined> {
   const answer = await ask(runDirectory, "GET", `/figures?guests=${guests.join(",")}`);
-  return answer?.status === 200 ? parseNodeFigures(JSON.parse(answer.body), "the agent's figures") : undefined;
+  return answer?.status === 200 ? parseNodeFigures(JSON.parse(answer.body), "the agent's metrics") : undefined;
 }
 
 export async function requestSwitchover(runDirectory: string, guest: string): Promise<SwitchoverAnswer> {
@@ -40,7 +40,7 @@ export async function requestSwitchover(runDirectory: string, guest: string): Pr
   return { accepted: answer?.status === 202, message: answer?.body ?? "no agent" };
 }
 
-/** Of a guest that has shut itself down. */
+/** Starts a guest that has shut itself down. */
 export async function requestStart(runDirectory: string, guest: string): Promise<SwitchoverAnswer> {
   const answer = await ask(runDirectory, "POST", `/guests/${guest}/start`);
   return { accepted: answer?.status === 202, message: answer?.body ?? "no agent" };

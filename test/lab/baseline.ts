@@ -1,7 +1,7 @@
 /**
- * What the lab's guests do without protection, printed as a table: the ground every other figure stands on.
+ * Baseline benchmark: prints the performance of the lab's guests without protection.
  *
- *   node test/lab/baseline.ts [SECONDS a load] [--debian]
+ *   node test/lab/baseline.ts [SECONDS_PER_LOAD] [--debian]
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { waitForGuest } from "./guest-health.ts";
@@ -53,7 +53,7 @@ async function measureGuest(lab: Lab, guest: PlacedGuest): Promise<void> {
   if (guest.kind === "debian") {
     await waitForPostgres(lab, guest.address, 120_000);
     say(`${guest.kind}: PostgreSQL after ${((Date.now() - startedAtMs) / 1000).toFixed(1)} s`);
-    await sleep(3000); // What systemd still has to do is not part of any load.
+    await sleep(3000); // Let systemd finish starting before measuring.
   }
   for (const [name, run] of loads[guest.kind]) {
     const { perSecond, latency } = await run(lab, guest.address);

@@ -1,4 +1,4 @@
-/** A disk from which the busybox guest boots by itself, as the machines that people import do. */
+/** Bootable disk image of the busybox guest, for import tests. */
 import { execFileSync } from "node:child_process";
 import { truncateSync, writeFileSync } from "node:fs";
 import { guestNetworkBits, kernelOptions } from "./guests.ts";
@@ -6,7 +6,7 @@ import { provideImage } from "./images.ts";
 
 export const bootDiskBytes = 32 * 2 ** 20;
 
-/** Writes a raw image. `address` is the guest's own, in the guests' network. */
+/** Writes a raw image. `address` is the guest's IP address. */
 export async function writeBootDisk(path: string, address: string, say: (line: string) => void): Promise<void> {
   const { kernel, initrd } = await provideImage("busybox", say);
   const words = `console=ttyS0 quiet ${kernelOptions} rdinit=/init twinrun.ip=${address}/${guestNetworkBits}`;

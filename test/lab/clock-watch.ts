@@ -1,6 +1,4 @@
-/**
- * A guest's clock, seen from outside: the guest writes what it reads onto its serial line, which no checkpoint holds back.
- */
+/** Guest clock monitor. The guest prints its clock to the serial port, whose output is not buffered for checkpoints. */
 import { closeSync, existsSync, fstatSync, openSync, readSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -13,17 +11,17 @@ import { pairHosts, type PlacedGuest } from "./placement.ts";
 const READY = 'echo "twinrun: guest ready"';
 const LOOK_MS = 2;
 
-/** A line may be old when it is seen; of those within so much time one was quick. */
+/** Lines may arrive late; a window of this length contains at least one prompt line. */
 export const settleMs = 3_000;
 
 export type Reading = {
-  /** What the guest's clock read. */
+  /** The guest's time. */
   readonly clockMs: number;
-  /** When that was seen here. */
+  /** The host's time on receipt. */
   readonly atMs: number;
 };
 
-/** The image with a guest that tells its clock; later files of an initramfs win. */
+/** Returns an image whose guest prints its clock. Later files in an initramfs override earlier ones. */
 export async function addClock(lab: Lab, image: GuestImage): Promise<GuestImage> {
   const init = await readFile(new URL("images/busybox/init.sh", import.meta.url), "utf8");
   const initrd = join(lab.logDirectory, "clock-initrd.img");
@@ -40,7 +38,7 @@ export class ClockWatch {
   readonly #logs: readonly SerialLog[];
   readonly #timer: NodeJS.Timeout;
 
-  /** `serialLogs`: of each QEMU that is, or may become, the guest. */
+  /** `serialLogs` covers every QEMU that runs or may run the guest. */
   constructor(serialLogs: readonly string[]) {
     this.#logs = serialLogs.map((path) => new SerialLog(path));
     this.#timer = setInterval(() => {
@@ -56,13 +54,13 @@ export class ClockWatch {
     });
   }
 
-  /** How far the guest's clock is ahead of this host's, by the quickest line between two moments. */
+  /** Offset of the guest's clock from the host's, from the least delayed line in the interval. */
   aheadMs(fromMs: number, toMs: number): number {
     const seen = this.readings.filter(({ atMs }) => atMs >= fromMs && atMs < toMs);
     return present(seen.map(({ clockMs, atMs }) => clockMs - atMs).sort((one, other) => other - one)[0], "a reading");
   }
 
-  /** How often the guest's clock read less than before. */
+  /** Counts how often the guest's clock went backwards. */
   countStepsBack(): number {
     return this.readings.filter(({ clockMs }, index) => clockMs < (this.readings[index - 1]?.clockMs ?? 0)).length;
   }

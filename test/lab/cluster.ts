@@ -1,9 +1,7 @@
 /**
- * The system under test on the lab's hosts: a quorum on Q, an agent on A and on B, each kept running as an init system would,
- * and protected guests.
+ * System under test on the lab's hosts: a supervised quorum on Q, supervised agents on A and B, and protected guests.
  *
- * What it knows of them it learns as an operator could: from the agents' status, their logs, /proc. What it does to them is
- * what a data centre does: kill -9, power, cables.
+ * It is observed only as an administrator could (agent status, logs, /proc), and faults are external: kill -9, power, cables.
  */
 import { execFile } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
@@ -39,9 +37,9 @@ const quorumPort = 7400;
 const heartbeatPort = 7401;
 const firstGuestPort = 7500;
 
-/** An engine that gets no processor for half a second is not lost: on a busy machine the guest would change sides by itself. */
+/** Tolerates engines that get no CPU for half a second, which would cause spurious takeovers on a busy host. */
 const patientFailover: FailoverTiming = { detectionTimeoutMs: 2_000 };
-/** For whoever measures or shows how soon a fault is noticed, and is prepared for a takeover at any time. */
+/** For runs that measure or demonstrate detection time and tolerate spurious takeovers. */
 export const quickFailover: FailoverTiming = { detectionTimeoutMs: 500 };
 
 export type ClusterOptions = {
@@ -53,27 +51,27 @@ export type ClusterOptions = {
   readonly tracker?: "auto" | TrackerMethod;
   /** Path of a shim to use instead of the checkout's. */
   readonly shim?: string;
-  /** Hosts whose agent is not told of the shim. */
+  /** Hosts whose agent is configured without the shim. */
   readonly withoutShim?: readonly PairHost[];
-  /** Over which clients reach guests, on either host. */
+  /** Client-facing interfaces on both hosts. */
   readonly uplinks?: readonly string[];
-  /** Kept outside of the lab, for whoever replays them: traces of the engines, one file a guest and node. */
+  /** Directory outside the lab for engine traces, one file per guest and node. */
   readonly traceDirectory?: string;
-  /** Folder into which npm has installed the package, whose programs and shim are then used instead of the checkout's. */
+  /** Directory with the installed npm package, whose executables and shim replace the checkout's. */
   readonly installation?: string;
   /** Source tree of another commit with its shim built, which is then used instead of the checkout. */
   readonly sourceTree?: string;
-  /** To which both agents report. */
+  /** Watchdogs that both agents report to. */
   readonly watchdogs?: readonly Endpoint[];
-  /** Of the agents, and so of the engines. */
+  /** Environment of the agents, inherited by the engines. */
   readonly environment?: Readonly<Record<string, string>>;
 };
 
-/** Both sides of one guest as they are now. */
+/** Current state of both sides of a guest. */
 export type GuestView = {
   readonly name: string;
   readonly sides: Readonly<Record<PairHost, GuestStatus | undefined>>;
-  /** The host whose engine runs the guest and may; undefined while nobody does. */
+  /** The host of the current primary, if any. */
   readonly primary: PairHost | undefined;
   readonly report: EngineReport | undefined;
   readonly isProtected: boolean;
@@ -129,9 +127,9 @@ export class Cluster {
     this.transitions = { a: new TransitionLog(this.#agentLog("a")), b: new TransitionLog(this.#agentLog("b")) };
   }
 
-  // What is.
+  // Observation.
 
-  /** The agent's own word, undefined while it has none. */
+  /** Returns the agent's status, or undefined if it is unavailable. */
   async readAgent(host: PairHost): Promise<AgentStatus | undefined> {
     return this.lab.isPoweredOn(host) ? readAgentStatus(this.lab.runDirectory(host)) : undefined;
   }
@@ -142,13 +140,13 @@ export class Cluster {
       agent?.guests.find(({ guest }) => guest === name);
     const sides = { a: find(a), b: find(b) };
     const primaries = pairHosts.filter((host) => isPrimary(sides[host]?.report));
-    // During a takeover the old side may still say what it said last; the higher term is right.
+    // During a takeover the old side's report may be stale; the higher term wins.
     const primary = primaries.toSorted((one, other) => termOf(sides[other]) - termOf(sides[one]))[0];
     const report = primary === undefined ? undefined : (sides[primary]?.report ?? undefined);
     return { name, sides, primary, report, isProtected: primary !== undefined && this.#isProtected(sides, primary) };
   }
 
-  /** By the word of both sides, and by the last change of state each has logged: a report may be a second old. */
+  /** Checks both sides' reports and last logged transitions, because a report may be a second old. */
   #isProtected(sides: GuestView["sides"], primary: PairHost): boolean {
     const expected = { [primary]: "protected", [otherHost(primary)]: "holding" };
     return pairHosts.every((host) => {
@@ -163,7 +161,7 @@ export class Cluster {
     return Promise.all(this.guests.map(({ name }) => this.readGuest(name)));
   }
 
-  /** Polls until `holds`; fails with what was seen last. */
+  /** Polls until `holds` is true. Throws with the last state on timeout. */
   async waitFor(
     what: string,
     holds: (views: readonly GuestView[]) => boolean,
@@ -208,7 +206,7 @@ export class Cluster {
       .sort((one, other) => one.atMs - other.atMs);
   }
 
-  /** What the engines of `guest` went through since a moment, on both hosts, by time. */
+  /** Lists the state transitions of `guest` on both hosts since `sinceMs`, in time order. */
   listTransitions(guest: string, sinceMs: number): readonly LoggedTransition[] {
     this.readTransitions();
     return pairHosts
@@ -218,8 +216,8 @@ export class Cluster {
   }
 
   /**
-   * How `host` took `guest` over after `sinceMs`: when it asked the quorum (so long it took to notice), and when the guest ran
-   * there. Undefined while it has not.
+   * Finds a takeover of `guest` by `host` after `sinceMs`. Detection ends with the quorum request, and the takeover
+   * when the guest runs.
    */
   findTakeover(host: PairHost, guest: string, sinceMs: number): Takeover | undefined {
     this.transitions[host].read();
@@ -231,7 +229,7 @@ export class Cluster {
       : { detectionMs: (asking ?? running).atMs - sinceMs, totalMs: running.atMs - sinceMs, epoch: running.epoch };
   }
 
-  /** The same, for a takeover that has certainly begun: its last line may still be on its way into the log. */
+  /** Waits for a takeover that has already started to appear in the log. */
   async awaitTakeover(
     host: PairHost,
     guest: string,
@@ -248,7 +246,7 @@ export class Cluster {
     }
   }
 
-  /** Processes on a host that belong to nobody: neither the agent, nor an engine it knows, nor a QEMU it knows. */
+  /** Lists a host's processes other than the agent and its known engines and QEMUs. */
   async listOrphans(host: PairHost): Promise<readonly string[]> {
     const status = await this.readAgent(host);
     const known = new Set([
@@ -265,7 +263,7 @@ export class Cluster {
     return others.filter((line) => !couriers.includes(line));
   }
 
-  // What is done to it.
+  // Control and fault injection.
 
   start(): void {
     this.quorum.start();
@@ -294,8 +292,8 @@ export class Cluster {
   }
 
   /**
-   * Arms death at a named step of the protocol in the engine of a guest (src/replication/engine/fail-point.ts), and waits until that
-   * engine, or the next one, knows it. Needs TWINRUN_FAIL_POINTS=1 in the agents' environment.
+   * Arms a crash at a named protocol step (src/replication/engine/fail-point.ts), and waits until the guest's current
+   * or next engine has read it. Needs TWINRUN_FAIL_POINTS=1 in the agents' environment.
    */
   async armFailPoint(host: PairHost, guest: string, point: string): Promise<void> {
     const path = this.#failPointPath(host, guest);
@@ -307,7 +305,7 @@ export class Cluster {
     }
   }
 
-  /** Whether a fail point still waits for an engine that reads it. */
+  /** Returns true until an engine has read the fail point. */
   isFailPointArmed(host: PairHost, guest: string): boolean {
     return existsSync(this.#failPointPath(host, guest));
   }
@@ -322,7 +320,7 @@ export class Cluster {
     return killExactly(found.pid, found.startTime);
   }
 
-  /** As libvirt ends a QEMU: it is asked to, and takes its mirrors and files apart in order. */
+  /** Sends SIGTERM as libvirt does, so that QEMU closes its mirrors and files cleanly. */
   async endQemu(host: PairHost, guest: string): Promise<number> {
     const { qemu } = present((await this.readGuest(guest)).sides[host], `status of ${guest} on host ${host}`);
     const atMs = Date.now();
@@ -347,7 +345,7 @@ export class Cluster {
     return atMs;
   }
 
-  /** Returns the time at which the host fell silent. */
+  /** Returns the time of the power loss. */
   async powerOff(host: PairHost): Promise<number> {
     this.agents[host].abandon();
     const atMs = Date.now();
@@ -360,7 +358,7 @@ export class Cluster {
     this.agents[host].start();
   }
 
-  /** Changes what both agents are told of a guest, while it runs. */
+  /** Updates a running guest's assignment on both agents. */
   reassign(
     guest: string,
     change: {
@@ -385,7 +383,7 @@ export class Cluster {
     return requestSwitchover(this.lab.runDirectory(host), guest);
   }
 
-  /** As somebody would who edits the assignments of both nodes. */
+  /** Changes the mode in both nodes' assignment files. */
   setMode(mode: AvailabilityMode, guest: string): void {
     this.#modes.set(guest, mode);
     pairHosts.forEach((host) => {
@@ -393,12 +391,12 @@ export class Cluster {
     });
   }
 
-  /** Asks the agents to end, then takes what they left running (QEMU is meant to outlive them). */
+  /** Kills the agents and the quorum. QEMU outlives them by design. */
   async stop(): Promise<void> {
     await Promise.all([...pairHosts.map((host) => this.agents[host].stop("SIGKILL")), this.quorum.stop("SIGKILL")]);
   }
 
-  /** Logs of every process into a directory that outlives the lab. */
+  /** Copies all logs to a directory that outlives the lab. */
   saveLogs(target: string): void {
     cpSync(this.lab.logDirectory, target, { recursive: true });
     for (const host of pairHosts) {
@@ -411,7 +409,7 @@ export class Cluster {
     }
   }
 
-  // How it is set up.
+  // Setup.
 
   #program(name: "agent" | "quorum"): readonly string[] {
     const { installation, sourceTree = root } = this.#options;
@@ -426,7 +424,7 @@ export class Cluster {
     return this.#options.shim ?? join(tree, "build/twinrun-shim.so");
   }
 
-  /** An agent removes what was compiled from other code, so an installed one must not share the checkout's cache. */
+  /** An agent evicts cache entries of other builds, so an installed one must not share the checkout's cache. */
   #cacheDirectory(host: PairHost): string {
     const disk = this.lab.diskDirectory(host);
     const { installation, sourceTree } = this.#options;
@@ -471,7 +469,7 @@ export class Cluster {
 
   #writeAssignments(host: PairHost): void {
     const path = join(this.lab.diskDirectory(host), "etc", "assignments.json");
-    // Orders for recovery points stay; far-vault.ts writes them.
+    // Preserve the recovery settings that remote-vault.ts writes.
     const before = existsSync(path) ? (JSON.parse(readFileSync(path, "utf8")) as AssignmentFile).guests : [];
     const guests = this.guests.map((guest) => ({
       ...this.#assign(host, guest),
@@ -504,7 +502,7 @@ export class Cluster {
   }
 }
 
-/** Makes the certificates and the configuration of everything; starts nothing. */
+/** Creates the certificates and configuration without starting anything. */
 export async function createCluster(lab: Lab, options: ClusterOptions): Promise<Cluster> {
   return new Cluster(lab, options, await issueCertificates(lab));
 }
@@ -529,11 +527,11 @@ export const hasProblem = (side: GuestStatus | undefined, { type, reason, names 
       names.every((name) => condition.message.includes(name)),
   );
 
-/** One line for a person who has to find out why it does not go on. */
+/** Formats both sides' state as one diagnostic line. */
 export function describeView({ name, sides }: GuestView): string {
   const describe = (side: GuestStatus | undefined): string => {
     if (side === undefined) {
-      return "no word";
+      return "no status";
     }
     const { report, supervision, trouble } = side;
     const state =
@@ -549,7 +547,7 @@ export function describeView({ name, sides }: GuestView): string {
 }
 
 function killExactly(pid: number, startTime?: string): number {
-  assert(startTime === undefined || readStartTime(pid) === startTime, `process ${pid} is not the one that was meant`);
+  assert(startTime === undefined || readStartTime(pid) === startTime, `process ${pid} has an unexpected start time`);
   const atMs = Date.now();
   process.kill(pid, "SIGKILL");
   return atMs;

@@ -1,6 +1,7 @@
 /**
- * Compiled code that all processes of a test run share. Node strips types and compiles at every start, about a second for an agent,
- * and keeps the result in NODE_COMPILE_CACHE only when it ends in order. Tests kill what they start, so the cache is filled first.
+ * Compile cache shared by all processes of a test run. Node strips types and compiles at every start (about a second
+ * for an agent), and writes NODE_COMPILE_CACHE only on a clean exit. Tests kill their processes, so the cache is filled
+ * first.
  */
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
@@ -8,7 +9,7 @@ import { openEngineCache } from "../../src/agent/engine-process.ts";
 import { silentLog } from "../../src/platform/telemetry/log.ts";
 
 const programs = new URL("../../src/main/", import.meta.url).pathname;
-/** Each loads its code and ends when it is given a flag that it does not know. */
+/** Each loads its code and then exits on an unknown flag. */
 const services = ["agent", "quorum", "operator", "prober", "vault", "vault-service", "watchdog"];
 const engineCacheVariable = "TWINRUN_TEST_ENGINE_CACHE";
 
@@ -26,6 +27,6 @@ export async function fillCodeCache(directory: string): Promise<Readonly<Record<
   return environment;
 }
 
-/** The `cacheDirectory` for an agent of this checkout: that of the run, or outside of one a folder on the host's disk. */
+/** Returns an agent's `cacheDirectory`: the test run's cache if there is one, or a directory on the host's disk. */
 export const chooseEngineCache = (diskDirectory: string): string =>
   process.env[engineCacheVariable] ?? join(diskDirectory, "code-cache");

@@ -1,10 +1,10 @@
-/** What a command that was just started says until its end. */
+/** Output collection for child processes. */
 import { type ChildProcess } from "node:child_process";
 import { Failure } from "../../src/lib/failure.ts";
 
 export class LabCommandFailure extends Failure<{ readonly code: "LabCommandFailed"; readonly command: string }> {}
 
-/** Its standard output; throws a {@link LabCommandFailure} with what it said when it fails. `where` is told to people. */
+/** Returns stdout, or throws a {@link LabCommandFailure} with stderr. `where` names the host in the message. */
 export function collectOutput(child: ChildProcess, command: readonly string[], where: string): Promise<string> {
   let output = "";
   let said = "";

@@ -39,7 +39,7 @@ test("every block that stays different is found, the last short one too", async 
   expect((await compareDisks(a, b, 500)).differingOffsets).toEqual([5 * mebibyte, 9 * mebibyte]);
 });
 
-test("a write that is on its way to the other side is no difference", async () => {
+test("a write in flight to the other side is not a difference", async () => {
   write(a, 3 * mebibyte, "new");
   const { differingOffsets, roundsCount } = await compareDisks(a, b, 60_000, () => {
     write(b, 3 * mebibyte, "new");

@@ -1,9 +1,8 @@
 /**
- * Whether the two sides of a guest have the same disk, while the guest runs.
+ * Online comparison of both sides' disks.
  *
- * A running guest writes, and a write is on one disk a moment before it is on the other. So blocks that differ are looked at
- * again, and only those: a block on its way becomes equal, a block that was lost stays different for ever. That also needs no
- * pause and no help from what is being tested.
+ * A write reaches one disk shortly before the other, so differing blocks are rechecked: an in-flight block converges,
+ * while a lost one never does. This needs no pause and no help from the system under test.
  */
 import { open, type FileHandle } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -18,7 +17,7 @@ export type DiskComparison = {
   readonly differingOffsets: readonly number[];
 };
 
-/** What still differs `timeoutMs` after the first look counts as different. `pause` is what is done before the next look. */
+/** Reports blocks that still differ `timeoutMs` after the first pass. `pause` runs between passes. */
 export async function compareDisks(
   pathA: string,
   pathB: string,

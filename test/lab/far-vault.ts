@@ -1,4 +1,4 @@
-/** A vault on the lab's third host, and the order to send recovery points of a guest there. */
+/** Remote vault on the lab's third host, and the settings that send a guest's recovery points to it. */
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type AssignmentFile } from "../../src/agent/api/assignment-file.ts";
@@ -25,9 +25,9 @@ const twinrun = new URL("../../src/main/twinrun.sh", import.meta.url).pathname;
 export type FarVault = {
   readonly process: Supervised;
   readonly logPath: string;
-  /** Of the site that sends. */
+  /** The source site's credentials. */
   readonly site: TlsFiles;
-  /** Runs `twinrun vault` with these words as somebody at that computer does; what it prints. */
+  /** Runs `twinrun vault` on the vault's host and returns its output. */
   readonly ask: (...words: readonly string[]) => Promise<string>;
   /** The points of a guest, and a directory with the first `bytes` of each; see {@link PointReading}. */
   readonly read: (
@@ -36,7 +36,7 @@ export type FarVault = {
   ) => Promise<{ readonly points: readonly PointSummary[]; readonly directory: string }>;
 };
 
-/** `guests`: what the vault's configuration says of them, by name. */
+/** `guests` is the vault's per-guest configuration, by name. */
 export async function startFarVault(lab: Lab, guests: Readonly<Record<string, unknown>> = {}): Promise<FarVault> {
   const disk = lab.diskDirectory("q");
   const issue = (service: "vault" | "site" | "operator", name: string): Promise<TlsFiles> =>
@@ -82,7 +82,7 @@ export async function startFarVault(lab: Lab, guests: Readonly<Record<string, un
   };
 }
 
-/** On host Q with a network of its own for clients there, in which the guest can be started. */
+/** Starts a vault on host Q with its own client network, where the guest can be recovered. */
 export async function openSecondSite(lab: Lab, { name, kind, address, specs }: PlacedGuest): Promise<FarVault> {
   lab.run("q", ["ip", "tuntap", "add", farTap, "mode", "tap"]);
   lab.run("q", ["ip", "address", "add", "10.77.0.200/24", "dev", farTap]);
@@ -103,15 +103,15 @@ export async function openSecondSite(lab: Lab, { name, kind, address, specs }: P
 export type PointOrder = {
   readonly vault: FarVault;
   readonly objectiveSeconds: number;
-  /** How often a point has the guest's memory; left out: never. */
+  /** Interval of recovery points that include memory. Default: never. */
   readonly memory?: { readonly everyMinutes: number } | undefined;
   readonly consistency?: PointKind | undefined;
   readonly group?: string | undefined;
-  /** Of a relay in front of the vault; left out: the vault's own port. */
+  /** Port of a relay in front of the vault. Default: the vault's port. */
   readonly port?: number | undefined;
 };
 
-/** While the guest runs, as a person would who edits the assignments of both hosts. Undefined: no points any more. */
+/** Edits both hosts' assignments while the guest runs. Undefined disables recovery points. */
 export function orderPoints(lab: Lab, guest: string, order: PointOrder | undefined): void {
   for (const host of pairHosts) {
     const path = join(lab.diskDirectory(host), "etc/assignments.json");
@@ -131,7 +131,7 @@ export function orderPoints(lab: Lab, guest: string, order: PointOrder | undefin
   }
 }
 
-/** Waits until the vault has `count` points of the guest that were cut after this call. */
+/** Waits until the vault has `count` points of the guest that were taken after this call. */
 export async function waitForNewPoints(
   cluster: Cluster,
   guest: string,

@@ -1,9 +1,8 @@
 /**
- * A disk of a host that fails as disks do: with errors, slowly, or not at all any more.
+ * Disk with fault injection: I/O errors, throttling and hangs.
  *
- * What is at the disk's path is served by a process of its own (qemu-storage-daemon, through FUSE) from the file that was there.
- * So errors and delays come from below, by system calls that fail or take long, for QEMU and for engines alike; a daemon that
- * is stopped is a disk that answers nothing. The kernels of many machines can do without device-mapper, few without FUSE.
+ * qemu-storage-daemon exports the original file at the disk's path through FUSE, so QEMU and engines both see failing
+ * or slow system calls. Stopping the daemon hangs the disk. FUSE is more widely available than device-mapper.
  *
  *   path --FUSE--> top (raw) --file--> good (throttle) --> store (file PATH.store)
  *                          \--file--> bad (blkdebug) --/      while it has errors
@@ -18,7 +17,7 @@ import { connectWithRetry, type QmpClient } from "../../src/platform/qemu/qmp-cl
 import { type Lab, runCommand } from "./hosts.ts";
 import { type PairHost } from "./placement.ts";
 
-/** EIO, of a disk that is worn; ENOSPC, of a volume that is full. */
+/** EIO simulates a failing disk, and ENOSPC a full volume. */
 export type DiskErrno = "EIO" | "ENOSPC";
 const NUMBERS: Readonly<Record<DiskErrno, number>> = { EIO: 5, ENOSPC: 28 };
 
@@ -34,18 +33,18 @@ export class FaultyDisk {
     this.#served = served;
   }
 
-  /** Takes the disk at `path` over, before anybody has opened it. It goes with its host. */
+  /** Wraps the disk at `path`, which must not be open yet. The daemon dies with its host. */
   static insert(lab: Lab, host: PairHost, path: string): Promise<FaultyDisk> {
     return FaultyDisk.#insert({
       path,
       directory: lab.runDirectory(host),
-      // In the host's network namespace, so that it goes with it, but in our mount namespace, for everybody is to see the mount.
+      // The host's network namespace ties the daemon to the host; our mount namespace makes the mount visible to all.
       runner: ["nsenter", `--net=/run/netns/${lab.namespaceOf(host)}`],
       logPath: join(lab.logDirectory, `faulty-disk-${host}.log`),
     });
   }
 
-  /** The same of a file of this machine; it goes with this process, or by {@link eject}. */
+  /** Wraps a local file until this process exits or {@link eject} is called. */
   static insertHere(path: string): Promise<FaultyDisk> {
     const runner = ["setpriv", "--pdeathsig", "KILL"];
     return FaultyDisk.#insert({ path, directory: dirname(path), runner, logPath: `${path}.log` });
@@ -64,14 +63,14 @@ export class FaultyDisk {
     return this.#place.path;
   }
 
-  /** It is back with its host, and works. */
+  /** Exports the disk again, without faults, after its host has restarted. */
   async serve(): Promise<void> {
     runCommand(["umount", "--lazy", this.path]);
     this.#isBad = false;
     this.#served = await serveDisk(this.#place);
   }
 
-  /** Whoever still uses it sees it gone. */
+  /** Removes the disk, even if it is in use. */
   async eject(): Promise<void> {
     const { daemon, qmp } = this.#served;
     runCommand(["umount", "--lazy", this.path]);
@@ -83,12 +82,12 @@ export class FaultyDisk {
     }
   }
 
-  /** The file with what is on it. */
+  /** The backing file. */
   get storePath(): string {
     return storeOf(this.path);
   }
 
-  /** Of the process that serves it. */
+  /** The daemon's PID. */
   get pid(): number {
     return this.#served.daemon.pid ?? 0;
   }
@@ -103,14 +102,14 @@ export class FaultyDisk {
       "node-name": "bad",
       driver: "blkdebug",
       image: "good",
-      // Not flushes: the daemon flushes before it puts another node below.
+      // Flushes must succeed: the daemon flushes before it switches the child node.
       "inject-error": [{ event: "none", iotype: operation, errno: NUMBERS[errno], once: false, immediately: true }],
     });
     await this.#putBelow("bad");
     this.#isBad = true;
   }
 
-  /** It is as it was: every write that succeeded is there. */
+  /** Stops injecting errors. All successful writes are preserved. */
   async repair(): Promise<void> {
     if (this.#isBad) {
       this.#isBad = false;
@@ -119,19 +118,18 @@ export class FaultyDisk {
     }
   }
 
-  /** So many requests a second; 0: as many as it can. */
+  /** 0 removes the limit. */
   async slowDown(requestsPerSecond: number): Promise<void> {
     const limits = { "iops-total": requestsPerSecond };
     await this.#qmp.execute("qom-set", { path: "/objects/pace", property: "limits", value: limits });
   }
 
-  /** So many MiB a second, in any number of requests. */
   async narrow(mibPerSecond: number): Promise<void> {
     const limits = { "bps-total": Math.round(mibPerSecond * 2 ** 20) };
     await this.#qmp.execute("qom-set", { path: "/objects/pace", property: "limits", value: limits });
   }
 
-  /** It answers nothing, until `resume`. */
+  /** Hangs all I/O until `resume`. */
   freeze(): void {
     this.#served.daemon.kill("SIGSTOP");
   }
@@ -142,16 +140,16 @@ export class FaultyDisk {
 
   #putBelow(node: "good" | "bad"): Promise<unknown> {
     const options = [{ "node-name": "top", driver: "raw", file: node, discard: "unmap" }];
-    // No command of the engine's, so its client has no type for it.
+    // The engine does not use this command, so its QMP client has no type for it.
     return this.#qmp.execute("blockdev-reopen" as "stop", { options } as unknown as Record<string, never>);
   }
 }
 
 type Place = {
   readonly path: string;
-  /** For the monitor. */
+  /** Directory of the QMP socket. */
   readonly directory: string;
-  /** What starts a command there, as that process itself. */
+  /** Command prefix that execs the daemon. */
   readonly runner: readonly string[];
   readonly logPath: string;
 };
@@ -168,7 +166,7 @@ async function serveDisk({ path, directory, runner, logPath }: Place): Promise<S
   closeSync(log);
   const deadlineMs = Date.now() + START_MS;
   const qmp = await connectWithRetry(socket, { withinMs: START_MS });
-  // The monitor is there before the export is.
+  // The monitor is ready before the export.
   while (statSync(path).dev === statSync(store).dev) {
     assert(Date.now() < deadlineMs, `${path} is not served after ${START_MS} ms: see ${logPath}`);
     await sleep(20);

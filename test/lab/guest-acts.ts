@@ -1,4 +1,4 @@
-/** What a guest of the lab does to itself when it is told to, by its service for that (images/busybox/serve-acts.sh). */
+/** Client for the guest's command service (images/busybox/serve-acts.sh). */
 import { randomInt } from "node:crypto";
 import { connect } from "node:net";
 import { createInterface } from "node:readline";
@@ -6,15 +6,15 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { guestPorts } from "./guests.ts";
 import { type PlacedGuest } from "./placement.ts";
 
-/** What runs commands on the client: either lab. */
+/** A lab that can run commands on its client host. */
 type ClientHost = { execute(host: "c", command: readonly string[]): Promise<string> };
 type Addressed = Pick<PlacedGuest, "address">;
 
-/** Longer than the agent is away when a connection is closed. */
+/** Longer than the guest agent is unavailable after a disconnect. */
 const SYNC_EVERY_MS = 2_000;
 const DIAL_SECONDS = 120;
 
-/** Its answer; for what it answers. Asked again while it does not listen, as the one after another is not accepted at once. */
+/** Sends a command and returns the response. Retries, because the service briefly stops listening between connections. */
 export async function askGuest(lab: ClientHost, guest: Addressed, line: string, timeoutMs: number): Promise<string> {
   const deadlineMs = Date.now() + timeoutMs;
   for (;;) {
@@ -26,12 +26,12 @@ export async function askGuest(lab: ClientHost, guest: Addressed, line: string, 
   }
 }
 
-/** For what it does not come back from. */
+/** Sends a command that has no response, such as a shutdown. */
 export async function tellGuest(lab: ClientHost, guest: Addressed, line: string): Promise<void> {
   await talk(lab, guest, line, 1);
 }
 
-/** For a guest whose boot stops half-way. Knocks until the guest is there to hear it. */
+/** Resumes a guest that waits midway through its boot. Retries until the guest listens. */
 export async function letBootGoOn(lab: ClientHost, { address }: Addressed, timeoutMs: number): Promise<void> {
   const knock = `until true <>/dev/tcp/${address}/${guestPorts.boot}; do sleep 0.2; done 2>/dev/null`;
   await lab.execute("c", ["timeout", String(Math.ceil(timeoutMs / 1000)), "bash", "-c", knock]);
@@ -44,16 +44,15 @@ async function talk(lab: ClientHost, { address }: Addressed, line: string, answe
 }
 
 /**
- * Says one command to the agent in the guest, as libvirt does, and returns what it answers. An answer of before may still come, as
- * after a takeover, of which the agent in the guest does not know; so a number is said first, and what comes before it is not ours.
- * The number is said again while it is not answered: what comes while the agent closes the device, because the connection of before
- * was closed, is lost in the guest.
+ * Sends one command to the guest agent, as libvirt does, and returns the response. guest-sync goes first to discard
+ * stale responses, which can arrive after a takeover. It is repeated until acknowledged, because the guest drops input
+ * while the agent closes the device after the previous disconnect.
  */
 export async function askAgent(channel: string, command: string, timeoutMs: number): Promise<unknown> {
   const socket = connect(channel);
   const lines = createInterface({ input: socket });
   const id = randomInt(1_000_000_000);
-  // Lines do not end by themselves with a connection that is destroyed or that fails.
+  // readline does not end when its socket fails or is destroyed.
   const end = (): void => {
     lines.close();
   };
@@ -77,7 +76,7 @@ export async function askAgent(channel: string, command: string, timeoutMs: numb
         socket.write(`{"execute":"${command}"}\n`);
       }
     }
-    throw new Error(`the agent in the guest does not answer ${command}`);
+    throw new Error(`the guest agent did not respond to ${command}`);
   } finally {
     clearTimeout(timeout);
     clearInterval(greeting);

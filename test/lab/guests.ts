@@ -1,12 +1,12 @@
 /**
- * The guests of the lab: how QEMU is started for each, with which addresses, and what can be asked of it.
+ * Lab guests: QEMU arguments, addresses and service ports.
  *
- * The argument lists are complete but for what the agent adds itself (-S, -incoming, -qmp, and the global that drops the
- * configuration section), so the same list starts an unprotected guest as a baseline, a primary and a standby.
+ * The argument lists omit only what the agent adds (-S, -incoming, -qmp, and the global that drops the configuration
+ * section), so the same list starts an unprotected baseline, a primary and a standby.
  *
- * What matters about them: RAM is a shared memfd (the only kind whose dirty pages can be tracked from outside), NICs are taps
- * without vhost, disks are raw files whose block node carries the id the engine is told, an I/O error stops the guest instead
- * of reaching it. Tests leave out the devices that they do not need; the benchmark sets `kubevirtDevices`.
+ * RAM is a shared memfd (the only kind whose dirty pages can be tracked externally), NICs are taps without vhost, disks
+ * are raw files whose block node name is the engine's disk id, and an I/O error pauses the guest. Tests omit devices
+ * that they do not need; the benchmark sets `kubevirtDevices`.
  */
 import { dirname, join } from "node:path";
 import { assert, present } from "../../src/lib/assert.ts";
@@ -25,39 +25,39 @@ export type DiskFile = { readonly id: string; readonly path: string; readonly si
 
 export type GuestKind = "busybox" | "debian";
 
-/** What a guest of KubeVirt has besides, each of which does something of its own under protection. */
+/** Optional devices of a KubeVirt guest, each with special behaviour under protection. */
 export type GuestDevice = "agent" | "balloon" | "panic" | "panic-pauses" | "watchdog";
 
 export type GuestOptions = {
   readonly vcpuCount: number;
   readonly memoryMiB: number;
-  /** What the guest's kernel uses of it; the rest is there and never touched, so a large guest needs no large machine. */
+  /** Memory limit of the guest kernel. The rest is never touched, so a large guest fits on a small host. */
   readonly usedMiB?: number;
   /** A standard VGA adapter: 16 MiB more of RAM that changes. Nothing listens; the display itself is off. */
   readonly display: boolean;
   /**
-   * UEFI from pflash: where the code and this guest's own variables are. With one vCPU only: Debian 12's OVMF falls over when it
-   * starts the second one of an emulated i440FX machine.
+   * Paths of the UEFI pflash code and this guest's variables. Requires a single vCPU: Debian 12's OVMF crashes when it
+   * starts a second one on an emulated i440FX machine.
    */
   readonly firmware?: { readonly code: string; readonly variables: string };
-  /** Whether a virtio notification goes through an eventfd to the main loop, or is served by the vCPU thread itself. */
+  /** Routes virtio notifications through an eventfd to the main loop instead of the vCPU thread. */
   readonly ioeventfd: boolean;
-  /** So many queues each way has every network card, as with KubeVirt's networkInterfaceMultiqueue; one when left out. */
+  /** Queue pairs per NIC, as with KubeVirt's networkInterfaceMultiqueue. Default: 1. */
   readonly nicQueuesCount?: number;
-  /** Of a guest that is not protected: the kernel serves its network cards, and its memory is private, as KubeVirt has both. */
+  /** Uses vhost-net and private memory, as KubeVirt does. Unprotected guests only. */
   readonly vhost?: boolean;
-  /** Whether the disk image is opened with O_DIRECT. */
+  /** Opens the disk image with O_DIRECT. */
   readonly directDisk: boolean;
-  /** A monitor for somebody else, as libvirt has one: the serial log's path and `.qmp`. */
+  /** Adds a QMP monitor like libvirt's, at the serial log's path plus `.qmp`. */
   readonly secondMonitor: boolean;
   readonly devices: readonly GuestDevice[];
   /** The machine that KubeVirt builds (kubevirt-devices.ts). It includes the display, the agent's channel and the balloon. */
   readonly kubevirtDevices?: true;
-  /** Of the busybox guest: a disk whose last quarter it reads all the time, each piece from the disk itself. */
+  /** Busybox only: a disk whose last quarter the guest reads continuously, bypassing its cache. */
   readonly rereads?: "vda" | "vdb";
-  /** Of the busybox guest: its boot stops half-way, before it has disks, until {@link letBootGoOn} is called. */
+  /** Busybox only: boot waits, before the disks appear, until {@link letBootGoOn} is called. */
   readonly bootStops?: true;
-  /** Without IPv6 a guest sends nothing unless it is asked. */
+  /** Without IPv6 a guest sends no unsolicited packets. */
   readonly withoutIpv6?: true;
 };
 
@@ -73,12 +73,12 @@ export type GuestSpec = {
 
 export const qemuBinary = "qemu-system-x86_64";
 
-/** Self-tests, tracing and keys that no guest uses, and a fifth level of page tables: a seventh of an emulated boot. */
+/** Disables self-tests, tracing, unused keys and five-level paging, which take a seventh of an emulated boot. */
 export const quickBootOptions =
   "cryptomgr.notests no5lvl initcall_blacklist=init_kprobe_trace,load_system_certificate_list,slab_sysfs_init,init_encrypted";
 
 /**
- * For the kernel of every guest. panic=1 turns a guest that fell over into a reboot that the clients see, instead of silence. Without
+ * Kernel options of every guest. panic=1 turns a crash into a reboot that the clients see, instead of silence. Without
  * no_timer_check an emulated Linux panics when a busy host delays its first timer interrupts.
  */
 export const kernelOptions = `panic=1 no_timer_check random.trust_cpu=on ${quickBootOptions}`;
@@ -99,7 +99,7 @@ export const guestPorts = {
   postgres: 5432,
 } as const;
 
-/** How the synced service lays its numbers out on the disk; see test/lab/images/busybox/serve-synced.sh. */
+/** Disk layout of the synced service; see test/lab/images/busybox/serve-synced.sh. */
 export const syncedLayout = { connectionsMax: 16, sectorsEach: 16_384, sectorBytes: 512 } as const;
 
 const MIB = 1024 * 1024;
@@ -112,7 +112,7 @@ export const defaultOptions: Readonly<Record<GuestKind, GuestOptions>> = {
   debian: { ...plain, memoryMiB: 768 },
 };
 
-/** The whole argument list of QEMU for `guest`, without what the agent adds. */
+/** Lists QEMU's arguments for `guest`, except those that the agent adds. */
 export function listGuestArguments(guest: GuestSpec): string[] {
   const { options } = guest;
   assert(
@@ -144,7 +144,7 @@ const describeMemory = ({ memoryMiB, vhost = false }: GuestOptions): string =>
 
 export const secondMonitorOf = ({ serialLog }: GuestSpec): string => `${serialLog}.qmp`;
 
-/** The channel to the agent in the guest, as libvirt names it. */
+/** The guest agent's channel, as libvirt names it. */
 export const agentChannelOf = ({ disks }: GuestSpec): string =>
   join(dirname(present(disks[0], "a disk").path), "org.qemu.guest_agent.0");
 
@@ -160,7 +160,7 @@ function listDeviceArguments(device: GuestDevice, guest: GuestSpec): string[] {
       return ["-device", "virtio-balloon-pci,id=balloon0"];
     case "panic":
       return ["-device", "pvpanic"];
-    case "panic-pauses": // As libvirt has it, which then does what its domain says of that.
+    case "panic-pauses": // As with libvirt, which then applies the domain's crash policy.
       return ["-device", "pvpanic", "-action", "panic=pause"];
     case "watchdog":
       return ["-device", "i6300esb", "-action", "watchdog=poweroff"];

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { addressOf, createLab, removeDeadLabs, withLab, type HostName, type Lab } from "./hosts.ts";
 
-/** Prints every line it gets, and "end" or the error's code when the connection does not live any more. */
+/** Prints every received line, then "end" or the error code when the connection closes. */
 const listener = (host: string): string => `
   require("net").createServer((socket) => {
     console.log("connected");
@@ -41,11 +41,11 @@ class Transcript {
   }
 }
 
-/** Whether a host answers: nobody listens on port 9, so a host that is there refuses at once. */
+/** Checks reachability: port 9 is closed, so a live host refuses at once. */
 const reaches = (lab: Lab, from: HostName, address: string): boolean =>
   lab.run(from, ["bash", "-c", `timeout 1 bash -c 'exec 3<>/dev/tcp/${address}/9' 2>&1; true`]).includes("refused");
 
-/** The kernel asks for a neighbour once a second, and one try takes as long. */
+/** The kernel sends one ARP request per second, and one attempt takes as long. */
 const reachesInTime = (lab: Lab, from: HostName, address: string): boolean =>
   Array.from({ length: 10 }).some(() => reaches(lab, from, address));
 
@@ -60,7 +60,7 @@ describe("a lab", () => {
     await lab.destroy();
   });
 
-  test("a cut network is silent: no error, no end, and what was sent arrives when it is whole again", async () => {
+  test("a cut network causes no error or disconnect, and data arrives once it is restored", async () => {
     const at = addressOf("b", "replication1");
     const receiving = new Transcript(lab, "b", listener(at));
     await receiving.waitFor(/listening/);
@@ -68,7 +68,7 @@ describe("a lab", () => {
     await receiving.waitFor(/\n5\n/);
 
     lab.cutLink("replication1");
-    // The sender goes on all the time; what had come through before may be told late.
+    // The sender never pauses; data from before the cut may be printed late.
     let before = NaN;
     while (receiving.text.length !== before) {
       before = receiving.text.length;
@@ -95,7 +95,7 @@ describe("a lab", () => {
     expect(reachesInTime(lab, "q", addressOf("a", "management"))).toBe(true);
   });
 
-  test("a host without power says nothing, its processes are gone, its disk stays and its run directory does not", async () => {
+  test("a powered-off host is silent, loses its processes and run directory, and keeps its disk", async () => {
     const at = addressOf("b", "replication2");
     const receiving = new Transcript(lab, "b", listener(at));
     await receiving.waitFor(/listening/);
@@ -134,7 +134,7 @@ test("a destroyed lab leaves no namespace, no process and no file", async () => 
     return lab.id;
   });
   while (existsSync(`/proc/${pid}`)) {
-    await sleep(10); // It is dead, and its parent, which is this process, has not heard of it.
+    await sleep(10); // The child is dead but not yet reaped.
   }
   expect(paths.filter((path) => existsSync(path))).toEqual([]);
   expect(namespaces().filter((name) => name.startsWith(`${id}-`))).toEqual([]);

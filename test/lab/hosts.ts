@@ -9,8 +9,8 @@
  * Every network is a bridge in the switch namespace, so that cutting one is silent: the port stops forwarding, nobody sees a
  * carrier go, no RST and no FIN gets out, exactly like a dead switch in between. Powering a host off cuts its ports first, then
  * kills everything in it and deletes the namespace with all its sockets: the dead host's kernel never sends another byte, and
- * the host that comes back knows nothing of its old connections. What was on its disk directory stays, its run directory goes.
- * (The page cache stays too: a power loss that eats writes not yet synced cannot be played on one machine.)
+ * the host that comes back knows nothing of its old connections. Its disk directory is kept, and its run directory is removed.
+ * (The page cache stays too: a power loss that drops unsynced writes cannot be simulated on one machine.)
  *
  * Nothing stays behind. A lab ends with `destroy`, on a signal as well; a lab whose process was killed with -9 is removed by
  * the next one that starts (or `node test/lab/hosts.ts clean`), which finds its state file and sees that its process is gone.
@@ -55,7 +55,7 @@ const networkNames = Object.keys(members) as readonly NetworkName[];
 const subnet: Readonly<Record<NetworkName, number>> = { guest: 0, replication1: 1, replication2: 2, management: 3 };
 const hostNumber: Readonly<Record<HostName, number>> = { a: 1, b: 2, q: 3, c: 4 };
 
-/** Names of interfaces have 15 characters; inside a namespace of our own they need no prefix. */
+/** Interface names are limited to 15 characters, and need no prefix in a private namespace. */
 const deviceName: Readonly<Record<NetworkName, string>> = {
   guest: "guest",
   replication1: "repl1",
@@ -64,7 +64,7 @@ const deviceName: Readonly<Record<NetworkName, string>> = {
 };
 const guestBridge = "br-guest";
 
-/** Where `host` is in `network`. A and B have no address in the guest network. */
+/** The address of `host` in `network`. A and B have no address in the guest network. */
 export function addressOf(host: HostName, network: NetworkName): string {
   assert(members[network].includes(host), `host ${host} is not in the ${network} network`);
   return `10.77.${subnet[network]}.${hostNumber[host]}`;
@@ -78,7 +78,7 @@ export const guestMac = (index: number, nic: number): string => `52:54:00:77:${h
 
 const hexByte = (value: number): string => value.toString(16).padStart(2, "0");
 
-// What is left of a run, so that another run can remove it.
+// Resource records, which let a later run clean up.
 
 /** Network namespaces, with every process in them, directories, and control groups (v1, by their name in every hierarchy). */
 type Belongings = {
@@ -92,14 +92,14 @@ export type LabRecord = Belongings & { readonly id: string; readonly pid: number
 const recordsPath = "/tmp";
 const recordPath = (id: string): string => join(recordsPath, `twinrun-lab-${id}.json`);
 
-/** Where the volatile part of a host lives: memory, if the machine has a tmpfs at the usual place. */
+/** Base of the hosts' run directories: tmpfs, if available. */
 export const volatileBase = existsSync("/dev/shm") ? "/dev/shm" : "/tmp";
 
 export type LabOptions = {
   /** Disks of the hosts go here, several GiB (sparse). */
   readonly diskBase?: string;
   readonly say?: (line: string) => void;
-  /** Control groups that the run is going to make, by their paths in a hierarchy. They are removed with the lab. */
+  /** Paths of the cgroups that the run will create. They are removed with the lab. */
   readonly controlGroups?: readonly string[];
   /** Distinguishes labs that one process has at the same time. */
   readonly idSuffix?: string;
@@ -154,8 +154,7 @@ export class Lab {
   }
 
   /**
-   * Starts a program on a host. It is a session of its own, so that ^C in the terminal reaches only the lab's own process,
-   * which then takes everything down in order.
+   * Starts a process on a host in its own session, so that ^C reaches only the lab process, which then shuts down cleanly.
    */
   spawn(host: HostName, command: readonly string[], options: SpawnOptions = {}): ChildProcess {
     assert(!this.isDestroyed, "the lab is destroyed");
@@ -167,17 +166,17 @@ export class Lab {
     });
   }
 
-  /** Runs a short command on a host to its end; its standard output, or a failure with what it said. */
+  /** Runs a short command on a host synchronously. Returns stdout, or throws with stderr. */
   run(host: HostName, command: readonly string[]): string {
     return runCommand(["ip", "netns", "exec", this.namespaceOf(host), ...command]);
   }
 
-  /** The same without holding up everything else; for whatever takes longer than a moment. */
+  /** Runs a longer command asynchronously. */
   execute(host: HostName, command: readonly string[]): Promise<string> {
     return collectOutput(this.spawn(host, command), command, `host ${host}`);
   }
 
-  /** A tap of `host`, member of the guest network. Made again when the host is powered on. */
+  /** Adds a tap of `host` to the guest network. It is recreated on power-on. */
   createTap(host: HostName, tap: string, queuesCount = 1): void {
     const taps = this.#taps.get(host) ?? new Map<string, number>();
     this.#taps.set(host, taps);
@@ -187,18 +186,18 @@ export class Lab {
     }
   }
 
-  /** A volume of so many bytes where the host's `directory` is, by a tmpfs: it is really full when it is full. */
+  /** Mounts a size-limited tmpfs at `directory`, to produce real ENOSPC errors. */
   mountVolume(directory: string, bytes: number): void {
     mkdirSync(directory, { recursive: true });
     runCommand(["mount", "-t", "tmpfs", "-o", `size=${bytes}`, "twinrun-lab", directory]);
   }
 
-  /** What is in the volume stays. */
+  /** Preserves the volume's content. */
   resizeVolume(directory: string, bytes: number): void {
     runCommand(["mount", "-o", `remount,size=${bytes}`, directory]);
   }
 
-  /** Silence on a network: on the whole of it, or for one host only. */
+  /** Silently drops traffic on a network, for all hosts or one. */
   cutLink(network: NetworkName, host?: HostName): void {
     this.#setPorts(network, host, "disabled");
   }
@@ -207,7 +206,7 @@ export class Lab {
     this.#setPorts(network, host, "forwarding");
   }
 
-  /** From now on the network carries so much each way, and what waits for that waits in front of everything that comes later. */
+  /** Limits the network's bandwidth in each direction, with a FIFO queue. */
   narrowLink(network: NetworkName, rate: { readonly mibPerSecond: number; readonly bufferMs: number }): void {
     for (const host of members[network]) {
       this.run(host, [
@@ -224,12 +223,12 @@ export class Lab {
     }
   }
 
-  /** Connections that the host makes from now on send until a buffer on the way is full, whatever the machine's own do (Reno). */
+  /** Makes the host's new connections fill the buffers on their path, regardless of the system's default. */
   fillBuffers(host: HostName): void {
     this.run(host, ["sysctl", "-q", "-w", "net.ipv4.tcp_congestion_control=reno"]);
   }
 
-  /** Pulls a host's cable out: unlike a dead switch, the host sees that its card has no carrier any more. */
+  /** Unplugs a host's cable. Unlike with a dead switch, the host sees the carrier loss. */
   pullCable(network: NetworkName, host: HostName): void {
     this.#setCable(network, host, "down");
   }
@@ -243,8 +242,8 @@ export class Lab {
   }
 
   /**
-   * Takes the power from a host: silence first, then everything in it is gone. Switches see the carrier of its ports go, and send
-   * what was for them to all others from then on.
+   * Powers off a host: takes its links down, then kills its processes. The switches see the carrier loss and flood its
+   * traffic to the other ports.
    */
   async powerOff(host: HostName): Promise<void> {
     if (this.#poweredOff.has(host)) {
@@ -259,7 +258,7 @@ export class Lab {
     rmSync(this.runDirectory(host), { recursive: true, force: true });
   }
 
-  /** The host boots: network and disk are there, processes are not. */
+  /** Restores the host's network and directories, without starting processes. */
   powerOn(host: HostName): void {
     if (!this.#poweredOff.has(host)) {
       return;
@@ -278,7 +277,7 @@ export class Lab {
     return this.isPoweredOn(host) ? listNamespaceProcesses(this.namespaceOf(host)) : [];
   }
 
-  /** Idempotent: whoever calls waits for the same end. */
+  /** Idempotent: all callers await the same teardown. */
   destroy(): Promise<void> {
     this.#destruction ??= removeLeftovers(this.#record);
     return this.#destruction;
@@ -304,7 +303,7 @@ const namespaceName = (id: string, host: HostName): string => `${id}-${host}`;
 const switchName = (id: string): string => `${id}-switch`;
 const portName = (host: HostName, network: NetworkName): string => `${host}-${deviceName[network]}`;
 
-/** Makes a lab; first removes what dead runs left behind. */
+/** Creates a lab, after removing the leftovers of dead runs. */
 export async function createLab(options: LabOptions = {}): Promise<Lab> {
   const { diskBase = "/tmp", say, controlGroups = [], idSuffix = "" } = options;
   assertLabPossible();
@@ -355,7 +354,7 @@ export async function withLab<T>(options: LabOptions, body: (lab: Lab, signal: A
   // A bug in what runs here must not leave a lab behind either.
   stops.set("uncaughtException", (cause) => {
     if (abort.signal.aborted) {
-      return; // Whatever fails now fails because everything is being taken away.
+      return; // Errors during teardown are expected.
     }
     process.stderr.write(`${cause instanceof Error ? (cause.stack ?? cause.message) : String(cause)}\n`);
     end(1, "a bug");
@@ -368,7 +367,7 @@ export async function withLab<T>(options: LabOptions, body: (lab: Lab, signal: A
   } finally {
     await lab.destroy();
     if (abort.signal.aborted) {
-      await new Promise(() => undefined); // The process is about to end; nobody is to take the body's failure for the reason.
+      await new Promise(() => undefined); // The process is about to exit; the body's error would be misleading.
     }
     for (const [name, stop] of stops) {
       process.off(name, stop);
@@ -379,13 +378,13 @@ export async function withLab<T>(options: LabOptions, body: (lab: Lab, signal: A
 function assertLabPossible(): void {
   const problem = findLabProblem();
   if (problem !== undefined) {
-    throw new LabFailure({ code: "LabNotPossible" }, `the lab cannot be made: ${problem}`);
+    throw new LabFailure({ code: "LabNotPossible" }, `cannot create the lab: ${problem}`);
   }
 }
 
 function findLabProblem(): string | undefined {
   if (process.getuid?.() !== 0) {
-    return "it makes network namespaces and taps and needs root (sudo make ...)";
+    return "creating network namespaces and taps requires root (sudo make ...)";
   }
   if (!existsSync("/dev/net/tun")) {
     return "/dev/net/tun is missing (modprobe tun, or mknod /dev/net/tun c 10 200; in a container: --device /dev/net/tun)";
@@ -403,7 +402,7 @@ function findLabProblem(): string | undefined {
     : `ip netns add fails (${made.stderr.trim()}); it needs CAP_SYS_ADMIN and CAP_NET_ADMIN`;
 }
 
-// Making.
+// Setup.
 
 function makeSwitch(id: string): void {
   const netns = switchName(id);
@@ -446,7 +445,7 @@ function listHostCommands(host: HostName, network: NetworkName): string[] {
     ];
   }
   return [
-    // A card keeps its address when its host is off; with another one the peers would talk to the old for half a minute.
+    // Keep the MAC across power cycles, or peers would use a stale ARP entry for half a minute.
     `link set ${device} address 02:77:00:00:${hexByte(subnet[network])}:${hexByte(hostNumber[host])}`,
     `address add ${addressOf(host, network)}/24 dev ${device}`,
     `link set ${device} up`,
@@ -470,20 +469,20 @@ function makeTap(netns: string, tap: string, queuesCount: number): void {
   ]);
 }
 
-/** The other ends of a deleted namespace's veths go with it, but not at once: a name still there cannot be used again. */
+/** The veth peers of a deleted namespace disappear asynchronously, and would block reuse of their names. */
 function removeSwitchPorts(id: string, host: HostName): void {
   for (const network of networkNames.filter((name) => members[name].includes(host))) {
     spawnSync("ip", ["-netns", switchName(id), "link", "delete", portName(host, network)]);
   }
 }
 
-// Removing.
+// Teardown.
 
 /** Removes every lab whose process is gone. */
 export async function removeDeadLabs(say: (line: string) => void = () => undefined): Promise<void> {
   for (const record of listRecords()) {
     if (readStartTime(record.pid) !== record.startTime) {
-      say(`removing what run ${record.id} (process ${record.pid}, dead) left behind`);
+      say(`removing leftovers of run ${record.id} (process ${record.pid} is dead)`);
       await removeLeftovers(record);
     }
   }
@@ -494,7 +493,9 @@ const listRecords = (): readonly LabRecord[] =>
     .filter((name) => /^twinrun-lab-.*[.]json$/.test(name))
     .flatMap((name) => readRecord(join(recordsPath, name)) ?? []);
 
-/** Until the returned function is called a signal removes every lab of this process, and ends it. {@link withLab} does so itself. */
+/**
+ * Removes this process's labs and exits on a signal, until the returned function is called. {@link withLab} has its own.
+ */
 export function removeLabsOnSignal(): () => void {
   const signals = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
   const end = (_: NodeJS.Signals, number: number): void => {
@@ -507,7 +508,7 @@ export function removeLabsOnSignal(): () => void {
   };
 }
 
-/** To be written first: whatever is made after that has somebody who can remove it, also when this process is killed. */
+/** Call before creating the resources, so that they can be removed even if this process is killed. */
 export function writeLabRecord(id: string, belongings: Belongings): LabRecord {
   const startTime = present(readStartTime(process.pid), "own start time");
   const record: LabRecord = { id, pid: process.pid, startTime, ...belongings };
@@ -519,11 +520,11 @@ function readRecord(path: string): LabRecord | undefined {
   try {
     return JSON.parse(readFileSync(path, "utf8")) as LabRecord;
   } catch {
-    return undefined; // Being written by a run that starts now, or removed by one that ends.
+    return undefined; // Another run is writing or removing it.
   }
 }
 
-/** Takes away all that the record names, and then the record. */
+/** Removes the recorded resources, then the record. */
 export async function removeLeftovers(record: LabRecord): Promise<void> {
   const present = record.namespaces.filter((name) => existsSync(`/run/netns/${name}`));
   await Promise.all(present.map(killNamespace));
@@ -540,7 +541,7 @@ export async function removeLeftovers(record: LabRecord): Promise<void> {
   removeEmptyNamespaceMount();
 }
 
-/** The processes that used them are gone; whoever still looks into one does not keep it. */
+/** Unmounts lazily, so that a remaining reader cannot block it. */
 function unmountVolumes(directory: string): void {
   const points = readFileSync("/proc/self/mounts", "utf8")
     .split("\n")
@@ -550,14 +551,14 @@ function unmountVolumes(directory: string): void {
   }
 }
 
-/** Of a lab of Kubernetes nodes (kubernetes/storage.ts). */
+/** Lists the volumes of a Kubernetes lab (kubernetes/storage.ts). */
 function listVolumes(directory: string): string[] {
   return globSync(join(directory, "*/var-lib/lab-volumes/*"));
 }
 
 type Loop = { readonly name: string; readonly "back-maj:min": string; readonly "back-ino": number };
 
-/** Loop devices on files, and those that a kubelet has on the devices of such; they go when nobody uses them any more. */
+/** Detaches loop devices on these paths, including a kubelet's nested ones. Each disappears once it is unused. */
 export function detachLoops(paths: readonly string[]): void {
   const files = paths.flatMap((path) => {
     const { dev, ino } = lstatSync(path, { throwIfNoEntry: false }) ?? {};
@@ -573,12 +574,12 @@ export function detachLoops(paths: readonly string[]): void {
   }
 }
 
-/** Of every hierarchy. What was killed in it a moment ago keeps it busy for another. */
+/** Root of all cgroup hierarchies. */
 const controlGroups = "/sys/fs/cgroup";
 
 /**
- * The command in a control group for its share of the processor: all that is in the group weighs as much as one program outside, or
- * another group. The group is to be in a {@link LabRecord}.
+ * Wraps a command in a CPU cgroup, so that all its processes together weigh as much as one outside process or group.
+ * The cgroup must be listed in a {@link LabRecord}.
  */
 export function inControlGroup(name: string, command: readonly string[]): readonly string[] {
   const hierarchy = existsSync(join(controlGroups, "cpu")) ? join(controlGroups, "cpu") : controlGroups;
@@ -587,7 +588,7 @@ export function inControlGroup(name: string, command: readonly string[]): readon
 }
 
 /**
- * The command with the control groups of processors mounted, as on a real host. `ip netns exec` gives each command a mount namespace
+ * Wraps a command so that the CPU cgroups are mounted, as on a real host. `ip netns exec` gives each command a mount namespace
  * of its own, with a /sys that has no control groups.
  */
 export function withControlGroups(command: readonly string[]): readonly string[] {
@@ -597,7 +598,7 @@ export function withControlGroups(command: readonly string[]): readonly string[]
 }
 
 async function removeControlGroup(name: string): Promise<void> {
-  // Itself is the only one of cgroup v2.
+  // With cgroup v2 the root is the only hierarchy. Killed processes keep a group busy briefly, so retry.
   const paths = ["", ...readdirSync(controlGroups)].map((hierarchy) => join(controlGroups, hierarchy, name));
   for (let round = 0; round < 200 && paths.some((path) => existsSync(path)); round += 1) {
     paths.forEach(removeEmptyDirectories);
@@ -609,7 +610,7 @@ async function removeControlGroup(name: string): Promise<void> {
   }
 }
 
-/** From the leaves on; the files of a control group cannot be removed and need not be. */
+/** Removes depth first; the files of a control group cannot be removed and need not be. */
 function removeEmptyDirectories(path: string): void {
   try {
     const entries = readdirSync(path, { withFileTypes: true });
@@ -620,14 +621,14 @@ function removeEmptyDirectories(path: string): void {
   }
 }
 
-/** `ip netns add` makes /run/netns a mount of its own; the last one who leaves takes it away. */
+/** `ip netns add` mounts /run/netns; the last lab unmounts it. */
 function removeEmptyNamespaceMount(): void {
   if (existsSync("/run/netns") && readdirSync("/run/netns").length === 0) {
     spawnSync("umount", ["/run/netns"], { stdio: "ignore" });
   }
 }
 
-/** Kills until nobody is left: a process that was being forked while we looked is found in the next round. */
+/** Kills repeatedly, to catch processes that fork during a scan. */
 async function killNamespace(netns: string): Promise<void> {
   for (let round = 0; round < 200; round += 1) {
     const pids = listNamespaceProcesses(netns);
@@ -668,7 +669,7 @@ function readNamespace(pid: string): string | undefined {
   }
 }
 
-/** Field 22 of /proc/PID/stat: tells a process from a later one with the same id. */
+/** Field 22 of /proc/PID/stat: distinguishes a process from a later one with the same id. */
 export function readStartTime(pid: number): string | undefined {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
@@ -680,12 +681,12 @@ export function readStartTime(pid: number): string | undefined {
 
 // Commands.
 
-/** Lines for `ip`, in a network namespace. */
+/** Runs a batch of `ip` commands in a network namespace. */
 export function runBatch(netns: string, lines: readonly string[]): void {
   runCommand(["ip", "-netns", netns, "-batch", "-"], lines.join("\n"));
 }
 
-/** Runs a short command to its end; its standard output, or a failure with what it said. */
+/** Runs a short command synchronously. Returns stdout, or throws with stderr. */
 export function runCommand(command: readonly string[], input = ""): string {
   const [program, ...args] = command;
   const done = spawnSync(present(program, "a program"), args, { input, encoding: "utf8" });

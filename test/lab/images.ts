@@ -1,12 +1,11 @@
 /**
- * The guest images, built once and kept outside the checkout ($TWINRUN_CACHE, else ~/.cache/twinrun).
+ * Guest image cache, outside the checkout ($TWINRUN_CACHE, default ~/.cache/twinrun).
  *
- * An image is named by the hash of everything in its recipe's folder, so a changed recipe is a new image and an old one is
- * never taken for it. It is built in a folder of its own and renamed when complete: a build that was killed leaves nothing
- * that could be mistaken for an image, and the next build of it removes the rest. Two runs that want the same image build it
- * once (a lock by link(2), broken when its holder is dead).
+ * An image is named by the hash of its recipe directory, so a changed recipe never reuses an old image. It is built in
+ * a temporary directory and renamed when complete; the next build removes the remains of a killed one. Concurrent runs
+ * share one build through a link(2) lock, which is broken if its holder is dead.
  *
- * Run directly (`node test/lab/images.ts [KIND]`) it provides that one, or both, and prints where they are.
+ * `node test/lab/images.ts [KIND]` builds one or both images if needed and prints their paths.
  */
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -27,7 +26,7 @@ export function cachePath(): string {
   return chosen !== undefined && chosen !== "" ? chosen : join(homedir(), ".cache", "twinrun");
 }
 
-/** The image, built now if this recipe never was. `say` gets lines of progress for a person. */
+/** Returns the image, building it if it is not cached. `say` receives progress lines. */
 export async function provideImage(kind: GuestKind, say: (line: string) => void): Promise<GuestImage> {
   const folder = join(cachePath(), "images");
   await mkdir(folder, { recursive: true });
@@ -60,7 +59,7 @@ async function hashRecipe(kind: GuestKind): Promise<string> {
 async function buildImage(kind: GuestKind, final: string, say: (line: string) => void): Promise<void> {
   const building = `${final}.building`;
   const startedAtMs = Date.now();
-  say(`building the ${kind} guest image (once; kept in ${final})`);
+  say(`building the ${kind} guest image (once; cached in ${final})`);
   await rm(building, { recursive: true, force: true });
   await mkdir(building);
   const status = await runRecipe(join(recipesPath, kind, "recipe.sh"), building, say);
@@ -89,7 +88,7 @@ function runRecipe(recipe: string, target: string, say: (line: string) => void):
   });
 }
 
-/** A lock file that names its holder. Made complete and then linked, so it is never seen empty. */
+/** Acquires a lock file with the holder's PID. It is written and then linked, so it is never seen empty. */
 export async function lockFile(path: string, say: (line: string) => void): Promise<() => Promise<void>> {
   const own = `${path}.${process.pid}`;
   await writeFile(own, String(process.pid));
@@ -101,7 +100,7 @@ export async function lockFile(path: string, say: (line: string) => void): Promi
         continue;
       }
       if (attempt === 0) {
-        say(`waiting for process ${holder}, which builds the same image`);
+        say(`waiting for process ${holder}, which is building the same image`);
       }
       await sleep(1000);
     }
@@ -116,7 +115,7 @@ async function tryLink(own: string, path: string): Promise<boolean> {
     await link(own, path);
     return true;
   } catch (cause) {
-    // Within Jest, Node's own errors are of another Error than ours.
+    // Under Jest, Node's errors come from another realm and fail instanceof.
     if ((cause as NodeJS.ErrnoException).code === "EEXIST") {
       return false;
     }

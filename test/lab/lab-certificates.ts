@@ -1,4 +1,4 @@
-/** The names that hosts A and B have to one another, and the certificates of everybody on a lab. */
+/** Node names of hosts A and B, and the certificates of a lab. */
 import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -13,7 +13,7 @@ export type LabCertificates = Readonly<Record<PairHost | "q", TlsFiles>>;
 
 export const nodeName = (host: PairHost): string => `host-${host}`;
 
-/** Made by the program that a person would use, on the disk of the quorum's host. */
+/** Issues the certificates with Twinrun's PKI command, on the quorum host's disk. */
 export async function issueCertificates(lab: Lab): Promise<LabCertificates> {
   const program = new URL("../../src/main/pki.ts", import.meta.url).pathname;
   const directory = join(lab.diskDirectory("q"), "pki");

@@ -1,8 +1,7 @@
 /**
- * The clients that watch a pair of guests through everything that happens to them, and their verdict in the end.
+ * Verifying clients (witnesses) that stay connected through all faults, and their combined results.
  *
- * All of them prove something with every reply (see test/lab/clients); they think between requests, so that they are witnesses
- * and not the load that is measured.
+ * Each checks every reply (see test/lab/clients) and pauses between requests, so that it adds little to the measured load.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { startClient, type Client } from "./clients/client-process.ts";
@@ -16,16 +15,16 @@ export type WitnessResult = { readonly name: string; readonly guest: string; rea
 
 export type WitnessOptions = {
   readonly connectionsCount: number;
-  /** Of the synced service, in which each connection has its own sectors. Default 0. */
+  /** First connection number of the synced service, in which each connection has its own sectors. Default 0. */
   readonly firstConnection?: number;
   readonly thinkMs: number;
-  /** Longer without a reply than any fault that is survived may take. */
+  /** Reply timeout, longer than any survivable fault. */
   readonly stallMs: number;
-  /** Waits from here on are listed one by one. */
+  /** Waits of at least this length are listed individually. */
   readonly gapMs?: number;
 };
 
-/** Connections that are never opened again, on every service the guest has. */
+/** Starts a client that never reconnects for each of the guest's services. */
 export function startWitnesses(lab: Lab, guest: PlacedGuest, options: WitnessOptions): Witness[] {
   const base = { host: guest.address, ...options };
   const session = `witness-${Date.now()}`;
@@ -50,7 +49,7 @@ export async function stopWitnesses(witnesses: readonly Witness[]): Promise<Witn
 export const countReplies = (witnesses: readonly Witness[]): number =>
   witnesses.reduce((sum, { client }) => sum + client.progress.repliesCount, 0);
 
-/** Counts when no more replies come. Clients tell their counts four times a second, so a count lags behind a guest's stop. */
+/** Counts once replies have stopped. Clients report four times a second, so the count lags behind a guest's stop. */
 export async function countLastReplies(witnesses: readonly Witness[]): Promise<number> {
   let count: number;
   do {
@@ -60,13 +59,13 @@ export async function countLastReplies(witnesses: readonly Witness[]): Promise<n
   return count;
 }
 
-/** Waits for so many more replies. */
+/** Waits for `count` more replies. */
 export async function waitForReplies(witnesses: readonly Witness[], count: number, timeoutMs: number): Promise<void> {
   const wanted = countReplies(witnesses) + count;
   const deadlineMs = Date.now() + timeoutMs;
   while (countReplies(witnesses) < wanted) {
     if (Date.now() > deadlineMs) {
-      throw new Error(`${countReplies(witnesses)} replies after ${timeoutMs} ms, ${wanted} wanted`);
+      throw new Error(`${countReplies(witnesses)} replies after ${timeoutMs} ms, ${wanted} expected`);
     }
     await sleep(50);
   }
@@ -98,7 +97,7 @@ export function sumVerdicts(results: readonly WitnessResult[]): Verdicts {
 
 export const isFlawless = ({ connections, survived }: Verdicts): boolean => connections === survived;
 
-/** The longest a client waited for one reply between two moments. */
+/** Finds the longest wait for a reply in the interval. */
 export function findLongestWait(
   results: readonly WitnessResult[],
   guest: string,

@@ -6,7 +6,7 @@ import { ask, patienceMs, type Story, tellToClients } from "../integration/guest
 import { secondMonitorOf } from "./guests.ts";
 import { compareMemory, QemuRam } from "./memory-comparison.ts";
 
-/** Turns one byte of the standby's memory over, by the addresses of its QEMU. */
+/** Flips one byte of the standby's memory through its QEMU's address space. */
 async function damageStandby({ cluster, guest }: Story, block: string, offset: number): Promise<void> {
   const { sides } = await cluster.readGuest(guest.name);
   const { pid } = present(sides.b?.qemu, "a standby");
@@ -34,7 +34,7 @@ test(
       const equal = await compareMemory(cluster, guest.name);
       expect(equal.differing).toEqual([]);
       expect(equal.blocks).toEqual(expect.arrayContaining(["ram", "pc.bios", "/rom@etc/acpi/tables"]));
-      // What the firmware left below 1 MiB and the end of the picture: nobody writes there.
+      // The guest never writes to the firmware area below 1 MiB or the end of video RAM.
       const vram = present(
         equal.blocks.find((name) => name.endsWith("vga.vram")),
         "the display's memory",
@@ -49,7 +49,7 @@ test(
       const damaged = await compareMemory(cluster, guest.name);
       expect(damaged.differing).toHaveLength(2);
       expect(damaged.differing).toEqual(expect.arrayContaining(damages));
-      expect(await ask(story, "devices")).toContain("vda vdb"); // It goes on.
+      expect(await ask(story, "devices")).toContain("vda vdb"); // The guest still runs.
     });
   },
   2 * patienceMs,

@@ -1,13 +1,12 @@
 /**
- * Whether both sides of a protected guest hold the same memory: every RAM block, every byte, read from the two QEMUs past all
- * that is being tested.
+ * Memory comparison of both sides of a protected guest: every byte of every RAM block, read from the two QEMUs without
+ * using the system under test.
  *
- * A guest that runs writes all the time, so it is paused at a monitor of its own. A paused guest is checkpointed like any other:
- * once the next epoch is there, both memories stand still and have to be equal. So pages that differ are looked at again, and
- * only those: one that was on its way becomes equal, one that was lost stays different for ever. Then the guest goes on.
+ * The guest is paused through a second monitor and resumed afterwards. Checkpoints continue while it is paused, so
+ * after the next epoch both memories must be equal. Differing pages are rechecked: an in-flight page converges, while a
+ * lost one never does.
  *
- * No block is left out: QEMU changes none by itself while the guest is paused, and what is constant (firmware, ROMs) has to be
- * equal, too.
+ * No block is excluded: QEMU changes none while the guest is paused, and firmware and ROMs must match too.
  */
 import { closeSync, openSync, read } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -22,14 +21,14 @@ import { type Cluster, type GuestView } from "./cluster.ts";
 import { secondMonitorOf } from "./guests.ts";
 import { otherHost } from "./placement.ts";
 
-/** A page by the name of its RAM block and its place in it, in bytes. */
+/** A page's RAM block and byte offset. */
 export type DifferingPage = { readonly block: string; readonly offset: number };
 export type MemoryComparison = {
-  /** Of one side: what was compared. */
+  /** Bytes compared per side. */
   readonly bytes: number;
   readonly blocks: readonly string[];
   readonly roundsCount: number;
-  /** How long it took, most of which the guest stood still. */
+  /** Total duration, for most of which the guest was paused. */
   readonly ms: number;
   /** Pages that differ and do not change any more. Empty: the memories are equal. */
   readonly differing: readonly DifferingPage[];
@@ -37,9 +36,9 @@ export type MemoryComparison = {
 
 const CHUNK_BYTES = 4 * 1024 * 1024;
 const LOOK_AGAIN_MS = 50;
-/** Engines report once a second: what they say later is of the paused guest. */
+/** Engines report once a second, so later reports describe the paused guest. */
 const REPORTED_MS = 2_000;
-/** More than are ever under way: the first of them is applied at the standby. */
+/** More epochs than can be in flight, so the standby has applied the first. */
 const EPOCHS_ENOUGH = 5;
 const PATIENCE_MS = 60_000;
 const PROTECT_MS = 120_000;
@@ -58,7 +57,7 @@ export class QemuRam {
     this.#backings = blocks.map((block) => openBacking(pid, block));
   }
 
-  /** `monitor`: any of QEMU `pid`. One older than 8 needs the shim, which knows where its blocks are. */
+  /** `monitor` is any monitor of QEMU `pid`. Before QEMU 8, the block addresses come from the shim. */
   static async open(pid: number, monitor: QmpClient): Promise<QemuRam> {
     const text = await monitor.execute("human-monitor-command", { "command-line": "info ramblock" });
     const listed = parseRamBlocks(text, []);
@@ -74,7 +73,7 @@ export class QemuRam {
   /** Fills `target` from `offset` of a block on. */
   async read(index: number, offset: number, target: Uint8Array): Promise<void> {
     const backing = present(this.#backings[index], "a RAM block");
-    // Not by QEMU's addresses where it can be helped: the kernel would allocate each page that nobody has touched yet.
+    // Prefer the backing file: reading through QEMU's address space would allocate every untouched page.
     const [fd, from] =
       backing.tag === "shared"
         ? [backing.file.fd, backing.file.offset]
@@ -90,7 +89,7 @@ export class QemuRam {
 }
 
 /**
- * Compares the memory of `name`, which is protected in FaultTolerant mode and has the option `secondMonitor`; begins anew when the
+ * Compares the memory of `name`, which is protected in FaultTolerant mode and has the option `secondMonitor`; restarts when the
  * pair loses its protection meanwhile.
  */
 export async function compareMemory(cluster: Cluster, name: string): Promise<MemoryComparison> {
@@ -147,7 +146,7 @@ async function compareSides(cluster: Cluster, view: GuestView): Promise<MemoryCo
   return await compareRam(own.ram, other.ram, watchForEpoch(cluster, guest.name));
 }
 
-/** Says, asked again and again from the moment of the pause on, whether an epoch of the paused guest may still be on its way. */
+/** Call at the pause. Returns a predicate that is true while an epoch of the paused guest may still be in flight. */
 function watchForEpoch(cluster: Cluster, name: string): () => Promise<boolean> {
   const pausedAtMs = performance.now();
   let first: number | undefined;
@@ -159,7 +158,7 @@ function watchForEpoch(cluster: Cluster, name: string): () => Promise<boolean> {
   };
 }
 
-/** Of two QEMUs whose memories stand still, or will by the time at which `mayChange` says no. */
+/** Compares two QEMUs whose memory is stable once `mayChange` returns false. */
 export async function compareRam(
   one: QemuRam,
   other: QemuRam,
@@ -167,7 +166,7 @@ export async function compareRam(
 ): Promise<MemoryComparison> {
   const startedAtMs = performance.now();
   const layouts = [one, other].map(({ blocks }) => blocks.map(({ name, bytes }) => `${name}: ${bytes}`).join(", "));
-  assert(layouts[0] === layouts[1], `the sides have other RAM blocks: ${layouts.join(" and ")}`);
+  assert(layouts[0] === layouts[1], `the sides have different RAM blocks: ${layouts.join(" and ")}`);
   const { blocks } = one;
   let differing = await findDiffering(one, other, blocks.flatMap(listChunks));
   let roundsCount = 1;
@@ -185,7 +184,7 @@ export async function compareRam(
   };
 }
 
-/** Of the RAM block at `index`. */
+/** A range in the RAM block at `index`. */
 type Part = { readonly index: number; readonly offset: number; readonly bytes: number };
 
 function listChunks({ bytes }: RamBlock, index: number): readonly Part[] {

@@ -1,8 +1,8 @@
 /**
- * A guest of the lab and what it needs on each host: its taps, its disk there, its log there.
+ * Guest placement: the taps, disks and serial log of a guest on each host.
  *
- * The first host's disk holds the guest; the other's is empty and of the same size, because copying it over is the pair's own
- * work. Everything that must not differ between the sides (addresses, devices, their order) comes from one place, here.
+ * Only the first host's disk has content. The other is empty and of equal size, because the pair must copy it.
+ * Everything that must match on both sides (addresses, devices and their order) is defined here.
  */
 import { randomFillSync } from "node:crypto";
 import { closeSync, copyFileSync, mkdirSync, openSync, truncateSync, writeFileSync, writeSync } from "node:fs";
@@ -45,7 +45,7 @@ export type PlacedGuest = {
   readonly specs: Readonly<Record<PairHost, GuestSpec>>;
 };
 
-/** Makes taps and disks of a guest on both hosts; `firstHost` gets the disk with the content. */
+/** Creates taps and disks of a guest on both hosts; `firstHost` gets the disk with the content. */
 export function placeGuest(lab: Lab, request: GuestRequest, firstHost: PairHost): PlacedGuest {
   const specs = { a: specifyGuest(lab, request, "a"), b: specifyGuest(lab, request, "b") };
   for (const host of pairHosts) {
@@ -103,7 +103,7 @@ function makeDisks({ disks, image, options }: GuestSpec, withContent: boolean): 
   }
 }
 
-/** With something else in every MiB, so that what is read is never what was in its place before. */
+/** Writes different data to every MiB, so that each read changes the guest's buffer. */
 function fillLastQuarter(path: string, sizeBytes: number): void {
   const block = Buffer.alloc(2 ** 20);
   const file = openSync(path, "r+");

@@ -1,9 +1,9 @@
 /**
- * The system under test on a node of Kubernetes, without a kubelet: a real API server with GuestPairs, an agent on hosts A and B
- * that follows them, a quorum on Q, and QEMUs in pods of their own (launcher-pod.ts) that somebody here makes as the
- * operator and KubeVirt would: one of the shape that a side's agent waits for, whenever that side has none.
+ * System under test as on Kubernetes, without a kubelet: a real API server with GuestPairs, agents on A and B that
+ * watch them, a quorum on Q, and QEMUs in pods (launcher-pod.ts). In place of the operator and KubeVirt, this class
+ * creates a pod of the requested shape whenever a side has none.
  *
- * The API server is outside of the lab's networks; agents reach it over a relay, which can be taken away.
+ * The API server is outside the lab's networks. Agents reach it through a relay that can be shut off.
  */
 import { chownSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { connect, createServer, type Server, type Socket } from "node:net";
@@ -30,9 +30,9 @@ const LAST_LINES = 30;
 const pairsPath = `/apis/${API_VERSION}/namespaces/${namespace}/guestpairs`;
 
 export type SideSeen = NonNullable<GuestPairStatus["sides"]>[number];
-/** What a disk of the guest is in its pods; one that is not told is a raw file on a volume. */
+/** Backing of a guest's disk in its pods. Default: a raw file on a volume. */
 export type PodDisk =
-  /** A qcow2 image in the pod over the file of the host, as KubeVirt makes it of a containerDisk. */
+  /** A qcow2 overlay in the pod on the host's file, like KubeVirt's containerDisk. */
   | { readonly tag: "overlay" }
   /** A raw file that KubeVirt makes in the pod. */
   | { readonly tag: "settings" }
@@ -47,7 +47,7 @@ export type PodSetting = {
 
 export type PairSeen = Readonly<Record<PairHost, SideSeen | undefined>>;
 
-/** What is needed of a control plane, so that a played one will do where a real one is too slow. */
+/** Minimal control plane interface, so that a fake can be used where a real one is too slow. */
 export type PodPlane = Pick<ControlPlane, "url" | "kubeconfigPath" | "stop"> & {
   readonly admin: Pick<ControlPlane["admin"], "send">;
 };
@@ -65,7 +65,7 @@ export class PodCluster {
   readonly #pods = new Map<PairHost, LauncherPod>();
   readonly #sockets = new Set<Socket>();
   #gate: Server | undefined;
-  /** Every pod that was made, in order. */
+  /** Every pod created, in order. */
   readonly shapes: string[] = [];
   #keeping: NodeJS.Timeout | undefined;
 
@@ -91,7 +91,7 @@ export class PodCluster {
     return this.#tls;
   }
 
-  /** Everything but the pair itself. */
+  /** Starts everything except the pair. */
   async start(): Promise<void> {
     await this.#expect("POST", "/api/v1/namespaces", { metadata: { name: namespace } });
     await this.#expect("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", encodeCrd(guestPairResource));
@@ -124,7 +124,7 @@ export class PodCluster {
     };
     const metadata = { name: this.guest.name, namespace };
     for (;;) {
-      // The kind is served a moment after its definition was taken.
+      // The kind is served shortly after its CRD is accepted.
       const { status } = await this.plane.admin.send("POST", pairsPath, {
         body: { apiVersion: API_VERSION, kind: "GuestPair", metadata, spec },
       });
@@ -150,7 +150,7 @@ export class PodCluster {
     return { a: find("a"), b: find("b") };
   }
 
-  /** Polls until `holds`; fails with what was seen last. */
+  /** Polls until `holds` is true. Throws with the last state on timeout. */
   async waitFor(what: string, holds: (pair: PairSeen) => boolean, timeoutMs: number): Promise<PairSeen> {
     const deadlineMs = Date.now() + timeoutMs;
     for (;;) {
@@ -174,7 +174,7 @@ export class PodCluster {
     );
   }
 
-  /** On whichever side, after a fault of an agent at `sinceMs` of Unix time. The status from before the fault does not count. */
+  /** Waits until the pair is in sync again after an agent fault at Unix time `sinceMs`, with either side as primary. */
   waitUntilWhole(sinceMs: number, timeoutMs: number): Promise<PairSeen> {
     const isInSyncAgain = (side: SideSeen | undefined): boolean =>
       side?.state === "protected" &&
@@ -182,7 +182,7 @@ export class PodCluster {
         ({ type, lastTransitionTime }) => type === "InSync" && Date.parse(lastTransitionTime) > sinceMs,
       );
     return this.waitFor(
-      "somebody runs the guest in sync",
+      "the pair is in sync again",
       ({ a, b }) => [a, b].some(isInSyncAgain) && [a, b].some((side) => side?.state === "holding"),
       timeoutMs,
     );
@@ -192,7 +192,7 @@ export class PodCluster {
     return present(this.#pods.get(host), `a pod on host ${host}`);
   }
 
-  /** Until {@link openApi} no agent reaches the API server, and none is answered any more. */
+  /** Disconnects all agents from the API server until {@link openApi}. */
   async closeApi(): Promise<void> {
     const closed = new Promise((resolve) => this.#gate?.close(resolve));
     this.#sockets.forEach((socket) => socket.destroy());
@@ -203,7 +203,7 @@ export class PodCluster {
     return this.#openGate();
   }
 
-  /** The last words of everybody, for a person who has to find out why it does not go on. */
+  /** Returns the tail of every log, for diagnosing a stuck test. */
   describe(): string {
     const logs = readdirSync(this.lab.logDirectory).map((name) => {
       const lines = readFileSync(join(this.lab.logDirectory, name), "utf8").trimEnd().split("\n");
@@ -224,7 +224,7 @@ export class PodCluster {
     await this.closeApi();
   }
 
-  /** As the operator does: a pod where a side has none, of the shape that its agent waits for. */
+  /** Creates each missing pod in the shape that its agent requests, as the operator does. */
   async #keepPods(): Promise<void> {
     const pair = await this.readPair();
     for (const host of pairHosts) {
@@ -314,7 +314,7 @@ export class PodCluster {
     return this.#supervise(host, `agent-${host}`, [main("agent"), "--config", path]);
   }
 
-  /** Kubelet's. */
+  /** The kubelet's pod log directory. */
   #logsDirectoryOf(host: PairHost): string {
     return join(this.lab.diskDirectory(host), "pod-logs");
   }
@@ -323,7 +323,7 @@ export class PodCluster {
     return join(this.lab.diskDirectory("q"), "api.sock");
   }
 
-  /** On the host's own loopback, where the kubeconfig says that the API server is. */
+  /** Listens on the host's loopback, at the kubeconfig's API server address. */
   #planRelay(host: PairHost): Supervised {
     const script = `const net = require("node:net");
       net.createServer((near) => {
@@ -365,7 +365,7 @@ export class PodCluster {
   }
 }
 
-/** Where KubeVirt keeps what is written to a containerDisk. */
+/** KubeVirt's path of a containerDisk's writable overlay. */
 export const overlayPathOf = (id: string): string => `/var/run/kubevirt-ephemeral-disks/disk-data/${id}/disk.qcow2`;
 
 function prepareDisk(id: string, path: string, disk: PodDisk | undefined): readonly string[] {
@@ -375,7 +375,7 @@ function prepareDisk(id: string, path: string, disk: PodDisk | undefined): reado
     : [];
 }
 
-/** The argument of a raw file, for what the disk is in the pod. */
+/** Rewrites a raw file's QEMU argument for the disk's backing in the pod. */
 function placeInPod(argument: string, id: string, disk: PodDisk, host: PairHost): string {
   const place = (driver: string, format: string, path: string): string =>
     argument
@@ -391,7 +391,7 @@ function placeInPod(argument: string, id: string, disk: PodDisk, host: PairHost)
   }
 }
 
-/** Devices as the hook's VMIs have them; nodes numbered as libvirt does, and not alike on both sides. */
+/** Names devices as in the hook's VMIs, and numbers block nodes as libvirt does, differently on each side. */
 function nameAsLibvirt(argument: string, host: PairHost): string {
   const number = (disk: string): number => (host === "a" ? 1 + Number(disk) : 9 - Number(disk));
   return argument
@@ -406,7 +406,7 @@ function nameAsLibvirt(argument: string, host: PairHost): string {
     );
 }
 
-/** Makes the certificates and the configuration of everything; starts nothing. */
+/** Creates the certificates and configuration without starting anything. */
 export async function createPodCluster(
   lab: Lab,
   plane: PodPlane,

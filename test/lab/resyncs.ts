@@ -1,4 +1,4 @@
-/** What was copied to a standby, by the engines' own logs, and how to change a known share of a disk inside the guest. */
+/** Resync helpers: read completed resyncs from engine logs, and dirty a known part of a guest's disk. */
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { guestPorts, syncedLayout } from "./guests.ts";
@@ -14,7 +14,7 @@ export type LoggedResync = {
   readonly atMs: number;
 };
 
-/** Whole copies to standbys, by engines of `host`, oldest first. */
+/** Reads the resyncs completed by engines of `host`, oldest first. */
 export function readResyncs(lab: Lab, host: PairHost): readonly LoggedResync[] {
   const path = join(lab.logDirectory, `agent-${host}.log`);
   const lines = existsSync(path) ? readFileSync(path, "utf8").split("\n") : [];
@@ -30,7 +30,7 @@ const GRANULE_SECTORS = 128;
 /** Granules of 64 KiB in the region of one connection of the synced service. */
 const GRANULES_EACH = syncedLayout.sectorsEach / GRANULE_SECTORS;
 
-/** Lets the guest write one sector in each of so many granules of its disk, through the last connections of its service. */
+/** Makes the guest write one sector in each of `granules` granules of its disk, through the last connections of its service. */
 export async function touchGranules(lab: Lab, guest: PlacedGuest, granules: number): Promise<void> {
   const connections = Array.from({ length: Math.ceil(granules / GRANULES_EACH) }, (_, index) => index + 1);
   const touch = (fromEnd: number): Promise<string> => {

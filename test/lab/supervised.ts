@@ -1,7 +1,7 @@
 /**
- * Keeps a process of a host running as an init system would: it is started again whenever it ends, until it is stopped.
+ * Process supervisor: restarts a host's process whenever it exits, like an init system, until it is stopped.
  *
- * Its output goes straight into a file, never through us: a busy lab must not slow down what it measures.
+ * Output goes directly to a file, so that a busy lab process cannot slow down the system under test.
  */
 import { type ChildProcess } from "node:child_process";
 import { closeSync, openSync } from "node:fs";
@@ -50,12 +50,12 @@ export class Supervised {
     return twin;
   }
 
-  /** Kills it with -9; it comes back. */
+  /** Kills the process with -9. It is then restarted. */
   kill(): void {
     this.#child?.kill("SIGKILL");
   }
 
-  /** It is not started again. What still runs ends by `signal`. */
+  /** Stops the process with `signal` and does not restart it. */
   async stop(signal: NodeJS.Signals = "SIGTERM"): Promise<void> {
     this.abandon();
     const child = this.#child;
@@ -66,7 +66,7 @@ export class Supervised {
     }
   }
 
-  /** Its host loses power: whoever kills it now is not to be answered by a restart. */
+  /** Call before the host loses power, so that the kill causes no restart. */
   abandon(): void {
     this.#isWanted = false;
     clearTimeout(this.#timer);

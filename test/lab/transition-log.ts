@@ -1,6 +1,6 @@
 /**
- * What the engines of a host went through, read from the log they share with their agent. The agent writes a line of its own
- * for each change of state, when it hears of it; taken are the engine's, which carry the moment itself.
+ * Engine state transitions, read from the log shared with the agent. The agent logs each transition too, on receipt,
+ * but only the engine's lines have the exact time.
  */
 import { closeSync, existsSync, fstatSync, openSync, readSync } from "node:fs";
 
@@ -25,7 +25,7 @@ export class TransitionLog {
     this.#path = path;
   }
 
-  /** Reads what was added since the last time; returns the new ones. */
+  /** Returns the transitions logged since the last call. */
   read(): readonly LoggedTransition[] {
     const lines = (this.#rest + this.#readNew()).split("\n");
     this.#rest = lines.pop() ?? "";
@@ -63,6 +63,6 @@ function parseTransition(line: string): LoggedTransition | undefined {
     const { guest, role, from, to, term, epoch, cause, time } = entry;
     return { guest, role, from, to, term, epoch, cause, atMs: Date.parse(time) };
   } catch {
-    return undefined; // Another program's line that happens to look like it.
+    return undefined; // A similar line from another process.
   }
 }

@@ -1,7 +1,7 @@
 /**
- * The loads that everything is measured with, the same for a protected and an unprotected guest.
+ * Benchmark workloads, identical for protected and unprotected guests.
  *
- * Each runs for a time against a guest that is up, and fails rather than measure when the client saw a fault.
+ * Each runs for a given time against a running guest, and throws if the client saw a fault.
  */
 import { assert } from "../../src/lib/assert.ts";
 import { runClient } from "./clients/client-process.ts";
@@ -13,9 +13,9 @@ import { type Lab } from "./hosts.ts";
 export type WorkloadFigures = { readonly perSecond: number; readonly latency: LatencyFigures };
 
 type Base = Partial<ConversationOptions> & {
-  /** The first of the guest's numbered services that this load takes. */
+  /** First of the guest's numbered services that this workload uses. */
   readonly firstConnection?: number;
-  /** Of the guest: with two, the odd connections of the synced service are on the second. */
+  /** With two disks, odd connections of the synced service use the second. */
   readonly disksCount?: number;
 };
 
@@ -39,7 +39,7 @@ export async function measureEcho(
   return assertFlawless(await runClient(lab, "counted", { host, memoryOnly: true, ...base }, durationMs));
 }
 
-/** Redis SET with `connectionsCount` clients, one request under way on each. */
+/** Redis SET with `connectionsCount` clients, one request in flight on each. */
 export async function measureRedis(
   lab: Lab,
   host: string,
@@ -62,7 +62,7 @@ export async function measurePgbench(
   return { perSecond: result.tps, latency: result.latency, samplesMs: result.samplesMs };
 }
 
-/** Loops a second of work that needs only the processor. */
+/** Measures CPU-bound loop iterations per second. */
 export async function measureBurn(
   lab: Lab,
   host: string,

@@ -1,7 +1,7 @@
 /**
- * Work in the guest that needs only the processor: the guest turns a loop N times for each request, the client holds the watch.
- * A request is one long piece of work, so that the checkpoints, not the replies, are what disturbs it. The result's
- * `perSecond` are requests; times `turns` they are loops.
+ * CPU-bound workload: the guest runs a loop N times per request, timed by the client. Requests are long, so the result
+ * reflects checkpoint pauses rather than reply latency. `perSecond` counts requests; multiply by `turns` for
+ * iterations.
  */
 import { guestPorts } from "../guests.ts";
 import { Conversation, defaultConversation, type ConversationOptions } from "./conversation.ts";
@@ -10,7 +10,7 @@ import { connectToGuest, ReplyConnection, takeLine } from "./reply-connection.ts
 
 export type BurnOptions = Partial<ConversationOptions> & {
   readonly host: string;
-  /** Loops a request; about 50,000 a second under TCG in the small guest. */
+  /** Iterations per request; the busybox guest runs about 50,000 per second under TCG. */
   readonly turns: number;
 };
 

@@ -1,7 +1,7 @@
 /**
- * How a client process is spoken with: options as JSON in its first argument; over Node's IPC channel it sends `progress` four
- * times a second, takes the message `"stop"`, sends one `result` or `failed`, and ends. It also ends when the channel closes,
- * for then nobody is left to tell.
+ * Protocol of a client process. Options are JSON in the first argument. Over Node's IPC channel the client sends
+ * `progress` four times a second, accepts `"stop"`, sends one `result` or `failed`, and exits. It also exits when the
+ * channel closes.
  */
 import { type Conversation, type ConversationProgress, type ConversationResult } from "./conversation.ts";
 
@@ -12,7 +12,7 @@ export type ClientMessage =
 
 const PROGRESS_MS = 250;
 
-/** The main of a client process. `plan` gets the options as they were sent. */
+/** Entry point of a client process. `plan` receives the parsed options. */
 export async function runClientProcess<Reply>(plan: (options: unknown) => Conversation<Reply>): Promise<void> {
   const conversation = plan(JSON.parse(process.argv[2] ?? "{}"));
   process.on("message", () => {

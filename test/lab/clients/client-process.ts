@@ -1,4 +1,4 @@
-/** Starts a client of this folder inside the client host and brings its result home. */
+/** Client launcher: runs a client from this directory on the client host and collects its result. */
 import { type ChildProcess } from "node:child_process";
 import { type SpawnOptions } from "../hosts.ts";
 import { type BurnOptions } from "./burn.ts";
@@ -17,7 +17,7 @@ export type ClientOptions = {
   readonly redis: RedisOptions;
 };
 
-/** What has a client host: either lab. */
+/** A lab with a client host: the namespace lab or the Kubernetes lab. */
 export type ClientLab = {
   spawn(host: "c", command: readonly string[], options?: SpawnOptions): ChildProcess;
 };
@@ -38,10 +38,10 @@ export class Client {
         this.#take(message as ClientMessage, resolve, reject);
       });
       child.on("exit", (status, signal) => {
-        reject(new Error(`the ${kind} client ended with ${signal ?? String(status)} and no result\n${this.#said}`));
+        reject(new Error(`the ${kind} client exited with ${signal ?? String(status)} and no result\n${this.#said}`));
       });
     });
-    // Who waits gets it; who never waits (an aborted run) must not die of it.
+    // Avoid an unhandled rejection if an aborted run never awaits the result.
     this.#result.catch(() => undefined);
   }
 
@@ -56,7 +56,7 @@ export class Client {
 
   stop(): Promise<ConversationResult> {
     if (this.#child.connected) {
-      // One that dies just now tells by its exit.
+      // If the client is dying, the exit handler reports it.
       this.#child.send("stop", () => undefined);
     }
     return this.#result;
@@ -88,7 +88,7 @@ export function startClient<Kind extends keyof ClientOptions>(
   return new Client(kind, child);
 }
 
-/** Runs a client to its end for a time, and returns its result. */
+/** Runs a client for `durationMs` and returns its result. */
 export async function runClient<Kind extends keyof ClientOptions>(
   lab: ClientLab,
   kind: Kind,

@@ -1,4 +1,4 @@
-/** The clients against guests that lie: a checker that cannot fail proves nothing. */
+/** Tests the clients against misbehaving guests: a checker that cannot fail proves nothing. */
 import { afterEach, describe, expect, test } from "@jest/globals";
 import { createServer, type AddressInfo, type Server, type Socket } from "node:net";
 import {
@@ -20,7 +20,7 @@ afterEach(() => {
   server?.close();
 });
 
-/** A guest that answers line `number` (from 1) of a connection as told. */
+/** Starts a fake guest that calls `answer` for each line of a connection, numbered from 1. */
 async function listenAs(answer: (number: number, socket: Socket) => void): Promise<number> {
   const opened = createServer((socket) => {
     let number = 0;
@@ -59,7 +59,7 @@ async function converse(
 }
 
 describe("the counted client", () => {
-  test("believes an honest guest", async () => {
+  test("accepts correct replies", async () => {
     const result = await converse((number, socket) => socket.write(honest(number)));
     expect(result).toMatchObject({ repliesCount: 5, acknowledged: [5], connectionsSurvived: 1, faults: [] });
   });
@@ -89,7 +89,7 @@ describe("the counted client", () => {
       kind: "duplicated",
       at: (number: number) => honest(number).repeat(number === 5 ? 2 : 1),
     },
-  ])("finds a guest out that $lie", async ({ kind, at, stallMs = 60_000 }) => {
+  ])("detects a guest that $lie", async ({ kind, at, stallMs = 60_000 }) => {
     const result = await converse((number, socket) => socket.write(at(number)), { stallMs });
     expect(result.faults.map((fault) => fault.kind)).toEqual([kind]);
     expect(result.connectionsSurvived).toBe(0);
@@ -107,7 +107,7 @@ describe("the counted client", () => {
     expect(result.repliesCount).toBe(2);
   });
 
-  test("lists a wait that was long, and only that", async () => {
+  test("records only long waits", async () => {
     const answer = (number: number, socket: Socket): void => {
       setTimeout(() => socket.write(honest(number)), number === 4 ? 1_500 : 0);
     };
@@ -117,7 +117,7 @@ describe("the counted client", () => {
   });
 });
 
-describe("what is on the disk", () => {
+describe("the data on disk", () => {
   const sectorsOf = (numbers: readonly number[]): Buffer => {
     const sectors = Buffer.alloc(512 * 16_384);
     for (const number of numbers) {
@@ -127,13 +127,13 @@ describe("what is on the disk", () => {
   };
   const upTo = (last: number): number[] => Array.from({ length: last }, (_, index) => index + 1);
 
-  test("is complete when every acknowledged number is there, one more included", () => {
+  test("is complete with every acknowledged number, even with one extra", () => {
     expect(findMissingNumber(sectorsOf(upTo(10)), 3, 10)).toBeUndefined();
     expect(findMissingNumber(sectorsOf(upTo(11)), 3, 10)).toBeUndefined();
     expect(findMissingNumber(sectorsOf(upTo(20_001)), 3, 20_000)).toBeUndefined();
   });
 
-  test("is not when one is missing, or is another connection's", () => {
+  test("is incomplete if a number is missing or belongs to another connection", () => {
     expect(findMissingNumber(sectorsOf(upTo(9)), 3, 10)?.kind).toBe("lost");
     expect(findMissingNumber(sectorsOf(upTo(10).filter((number) => number !== 4)), 3, 10)?.detail).toContain(
       "number 4",
@@ -190,7 +190,7 @@ describe("PostgreSQL's replies", () => {
     }
   });
 
-  test("carry the error, and end with it when the server leaves", () => {
+  test("carry the error, and end with it when the server disconnects", () => {
     expect(takePgReply(Buffer.concat([error("ERROR"), ready]))?.reply).toMatchObject({
       types: "EZ",
       error: "23505 double",
@@ -200,7 +200,7 @@ describe("PostgreSQL's replies", () => {
   });
 });
 
-test("quantiles are of the samples themselves", () => {
+test("quantiles are actual sample values", () => {
   const samples = Array.from({ length: 100 }, (_, index) => 100 - index);
   expect(summarizeLatencies(samples)).toEqual({ count: 100, p50Ms: 50, p99Ms: 99, maxMs: 100, meanMs: 50.5 });
   expect(summarizeLatencies([])).toEqual({ count: 0, p50Ms: 0, p99Ms: 0, maxMs: 0, meanMs: 0 });

@@ -1,18 +1,17 @@
 /**
- * Commits one transaction after the other, and prints of each when it was acknowledged: who loses a site can then say how many
- * seconds of work were lost with it.
+ * Client that commits continuously and prints each acknowledgement time, to measure the work lost in a site failure.
  *
- *   node test/lab/clients/committer.ts commit HOST    a line for each: its number, and milliseconds since 1970
- *   node test/lab/clients/committer.ts add HOST       commits the next ones, 100 of them
- *   node test/lab/clients/committer.ts count HOST     how many are there, and whether they are the first ones without a gap
+ *   node test/lab/clients/committer.ts commit HOST    prints each commit's number and Unix time in milliseconds
+ *   node test/lab/clients/committer.ts add HOST       commits the next 100 rows
+ *   node test/lab/clients/committer.ts count HOST     prints the row count, and `isWhole`: contiguous from 1
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { openPostgres, encodeQuery } from "./ledger.ts";
 
-/** Of its rows; other clients have lower numbers. */
+/** Connection number in this client's rows; other clients use lower numbers. */
 const CONNECTION = 5_000;
 const PATIENCE_MS = 300_000;
-/** It is a witness and no load. */
+/** Keeps the load negligible. */
 const THINK_MS = 20;
 const ADDED = 100;
 

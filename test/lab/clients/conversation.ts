@@ -1,9 +1,8 @@
 /**
- * Numbered requests over K long-lived connections at once, each with one request under way, and what came of them.
+ * Client session: numbered requests over concurrent long-lived connections, each with one request in flight.
  *
- * The counted, redis and ledger clients differ in what they say and in how they judge an answer; asking in sequence, timing,
- * finding gaps and telling every fault is the same and stands here. A connection with a fault is left alone from then on: what
- * it would say afterwards proves nothing.
+ * The counted, redis and ledger clients supply the requests and reply checks. Sequencing, timing, gap detection and
+ * fault reporting are shared here. A connection is abandoned after a fault, because later replies would prove nothing.
  */
 import { writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -11,11 +10,11 @@ import { round, summarizeLatencies, type LatencyFigures } from "./figures.ts";
 import { type ExchangeResult, type ReplyConnection } from "./reply-connection.ts";
 
 /**
- * - `lost`: no reply came in time, or what was acknowledged is not there afterwards
- * - `duplicated`: a reply, or a request's execution, came twice
- * - `reordered`: a reply to another request than the one that was asked
+ * - `lost`: a reply timed out, or acknowledged data is missing afterwards
+ * - `duplicated`: a reply arrived twice, or a request ran twice
+ * - `reordered`: a reply belongs to a different request
  * - `broken`: the connection did not survive
- * - `wrong`: an answer that makes no sense at all
+ * - `wrong`: a reply is malformed
  */
 export type FaultKind = "lost" | "duplicated" | "reordered" | "broken" | "wrong";
 export type ClientFault = {
@@ -28,13 +27,13 @@ export type ClientFault = {
 
 export type ReplyVerdict = { readonly kind: FaultKind; readonly detail: string };
 
-/** One kind of conversation; `number` counts from 1 on each connection. */
+/** Protocol-specific part of a client. `number` counts from 1 on each connection. */
 export type Speaker<Reply> = {
   readonly open: (connection: number) => Promise<ReplyConnection<Reply>>;
   readonly phrase: (connection: number, number: number) => string | Buffer;
-  /** What is wrong with the reply, if anything. */
+  /** Returns the reply's fault, if any. */
   readonly judge: (connection: number, number: number, reply: Reply) => ReplyVerdict | undefined;
-  /** After the last reply: whether everything acknowledged is really there. */
+  /** Checks after the last reply that all acknowledged data is present. */
   readonly verify?: (connection: number, acknowledged: number) => Promise<ReplyVerdict | undefined>;
 };
 
@@ -42,13 +41,13 @@ export type ConversationOptions = {
   readonly connectionsCount: number;
   /** Pause between a reply and the next request. */
   readonly thinkMs: number;
-  /** Stop by itself after this many requests on each connection; 0: when told. */
+  /** Requests per connection; 0 runs until stopped. */
   readonly requestsMax: number;
   /** A reply that takes longer is lost. */
   readonly stallMs: number;
-  /** Latencies from here on are listed one by one, with their time. */
+  /** Latencies of at least this length are listed individually, with a timestamp. */
   readonly gapMs: number;
-  /** Every sample as a line "EPOCH_MS LATENCY_MS"; empty: nowhere. */
+  /** File for all samples as "EPOCH_MS LATENCY_MS" lines; empty to disable. */
   readonly samplesPath: string;
 };
 
@@ -67,7 +66,7 @@ export type ConversationProgress = { readonly repliesCount: number; readonly fau
 
 export type ConversationResult = {
   readonly connectionsCount: number;
-  /** Connections on which nothing ever went wrong. */
+  /** Connections without any fault. */
   readonly connectionsSurvived: number;
   readonly repliesCount: number;
   readonly acknowledged: readonly number[];
@@ -81,7 +80,7 @@ export type ConversationResult = {
   readonly endedAtMs: number;
 };
 
-/** Not more than these go into a report; the counts are complete. */
+/** Limits on the lists in a result; the counts remain complete. */
 const faultsListedMax = 100;
 const gapsListedMax = 2000;
 
@@ -109,7 +108,7 @@ export class Conversation<Reply> {
     return { repliesCount: this.#latenciesMs.length, faultsCount: this.#faulty.size };
   }
 
-  /** Each connection finishes the request it has under way. */
+  /** Stops after the requests in flight have completed. */
   stop(): void {
     this.#stopping = true;
   }
@@ -120,7 +119,7 @@ export class Conversation<Reply> {
     this.#startedAtMs = clientClockMs();
     await Promise.all(connections.map((opened, connection) => this.#converse(opened, connection)));
     const endedAtMs = clientClockMs();
-    // A reply that comes twice comes now at the latest: the guest has nothing else to say.
+    // Give duplicate replies time to arrive.
     await sleep(500);
     for (const [connection, opened] of connections.entries()) {
       this.#judgeRest(opened, connection);
@@ -168,7 +167,7 @@ export class Conversation<Reply> {
   #judgeRest(opened: ReplyConnection<Reply>, connection: number): void {
     const number = this.#acknowledged[connection] ?? 0;
     for (const reply of opened.unasked) {
-      this.#blame(connection, number, { kind: "duplicated", detail: `a reply too many: ${JSON.stringify(reply)}` });
+      this.#blame(connection, number, { kind: "duplicated", detail: `unexpected reply: ${JSON.stringify(reply)}` });
     }
     if (opened.broken !== undefined && !this.#faulty.has(connection)) {
       this.#blame(connection, number, { kind: "broken", detail: opened.broken.detail });

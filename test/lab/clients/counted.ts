@@ -1,7 +1,7 @@
 /**
- * The counted client: numbered requests with a synced write (the guests' service on ports 7000+). The guest answers
- * "N COUNT LAST": COUNT and LAST live in its memory only, so an answer also tells whether that memory was ever set back or a
- * request was executed twice. In the end every acknowledged number must stand on the guest's disk, read through the guest.
+ * Counted client: numbered requests that each cause a synced write (guest ports 7000+). The guest replies "N COUNT
+ * LAST". COUNT and LAST exist only in its memory, so a reply reveals rolled-back memory or a request that ran twice.
+ * Finally every acknowledged number must be on the disk, as read through the guest.
  */
 import { guestPorts } from "../guests.ts";
 import { Conversation, defaultConversation, type ConversationOptions, type ReplyVerdict } from "./conversation.ts";
@@ -11,7 +11,7 @@ import { findMissingNumber, syncedRange } from "./synced-disk.ts";
 
 export type CountedOptions = Partial<ConversationOptions> & {
   readonly host: string;
-  /** First of the ports of the guest's service; the memory-only echo when `memoryOnly`. */
+  /** Uses the in-memory echo service instead of synced writes. */
   readonly memoryOnly?: boolean;
   readonly disksCount?: number;
   readonly connectTimeoutMs?: number;
@@ -58,7 +58,7 @@ export function judgeReply(number: number, reply: string, memoryOnly: boolean): 
   return { kind: (count ?? number) > number ? "duplicated" : "lost", detail };
 }
 
-/** Sectors of a disk as the guest itself reads them, past its page cache. */
+/** Reads disk sectors through the guest, bypassing its page cache. */
 async function readGuestSectors(host: string, disk: string, first: number, count: number): Promise<Buffer> {
   if (count === 0) {
     return Buffer.alloc(0);

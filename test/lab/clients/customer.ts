@@ -1,11 +1,13 @@
-/** A customer of the small guest's web shop (serve-web-shop.sh): orders over one HTTP connection, each of which has to be stored. */
+/**
+ * Client of the busybox guest's web shop (serve-web-shop.sh). Places orders over one HTTP connection; each must be stored.
+ */
 import { runClientProcess } from "./client-contract.ts";
 import { Conversation, type ConversationOptions, defaultConversation } from "./conversation.ts";
 import { connectToGuest, ReplyConnection, type TakeReply } from "./reply-connection.ts";
 
 export type CustomerOptions = Partial<ConversationOptions> & { readonly host: string };
 
-/** The body of an answer, which is one line. */
+/** Parses a response's one-line body. */
 const takeBody: TakeReply<string> = (received) => {
   const [whole, body] = /^.*?\r\n\r\n(.*?)\n/s.exec(received.toString("latin1")) ?? [];
   return whole === undefined || body === undefined ? undefined : { reply: body, lengthBytes: whole.length };

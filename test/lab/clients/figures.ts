@@ -1,4 +1,4 @@
-/** What a client measured, in a form that goes into a report. */
+/** Latency statistics for client reports. */
 
 export type LatencyFigures = {
   readonly count: number;
@@ -8,7 +8,7 @@ export type LatencyFigures = {
   readonly meanMs: number;
 };
 
-/** Quantiles by nearest rank. No samples: all zero, and `count` says so. */
+/** Computes nearest-rank quantiles. All fields are zero without samples. */
 export function summarizeLatencies(samplesMs: readonly number[]): LatencyFigures {
   const sorted = Float64Array.from(samplesMs).sort();
   const at = (share: number): number => round(sorted[Math.max(0, Math.ceil(sorted.length * share) - 1)] ?? 0);

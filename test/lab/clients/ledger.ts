@@ -10,12 +10,12 @@ import { connectToGuest, ReplyConnection, type TakeReply } from "./reply-connect
 
 export type LedgerOptions = Partial<ConversationOptions> & {
   readonly host: string;
-  /** Rows carry firstConnection + connection; new to the table. Below 2^31 - 1000. */
+  /** Rows are keyed by firstConnection + connection, which must be unused. Below 2^31 - 1000. */
   readonly firstConnection: number;
   readonly connectTimeoutMs?: number;
 };
 
-/** The backend messages up to and with ReadyForQuery: type letters, the rows, and the error if there was one. */
+/** The backend messages up to and including ReadyForQuery: type letters, the rows, and the error if there was one. */
 export type PgReply = {
   readonly types: string;
   readonly rows: readonly (readonly string[])[];
@@ -45,9 +45,9 @@ export function planLedger(options: LedgerOptions): Conversation<PgReply> {
   );
 }
 
-/** Connects, and again until PostgreSQL takes it. */
+/** Connects, retrying until PostgreSQL accepts the session. */
 export async function openPostgres(host: string, timeoutMs: number): Promise<ReplyConnection<PgReply>> {
-  // While it starts PostgreSQL takes connections and refuses them in words.
+  // During startup PostgreSQL accepts TCP connections and replies with an error.
   const deadlineMs = Date.now() + timeoutMs;
   for (;;) {
     const socket = await connectToGuest(host, guestPorts.postgres, Math.max(1, deadlineMs - Date.now()));
@@ -58,7 +58,7 @@ export async function openPostgres(host: string, timeoutMs: number): Promise<Rep
     }
     opened.close();
     if (Date.now() >= deadlineMs) {
-      throw new Error(`PostgreSQL on ${host} does not take us: ${JSON.stringify(result)}`);
+      throw new Error(`PostgreSQL on ${host} rejects the connection: ${JSON.stringify(result)}`);
     }
     await new Promise((resolve) => setTimeout(resolve, 500));
   }
@@ -80,7 +80,7 @@ function findMissingRow({ rows, error }: PgReply, acknowledged: number): ReplyVe
   if (wrong !== -1) {
     return { kind: "lost", detail: `row ${wrong + 1} of the ledger is number ${numbers[wrong] ?? "?"}` };
   }
-  // One whose answer never came may have been carried out.
+  // One unacknowledged transaction may have committed.
   return numbers.length === acknowledged || numbers.length === acknowledged + 1
     ? undefined
     : { kind: "lost", detail: `${acknowledged} transactions were acknowledged, ${numbers.length} are there` };

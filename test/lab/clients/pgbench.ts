@@ -1,5 +1,5 @@
 /**
- * PostgreSQL's own benchmark from the client host, and the proof that no transaction of it was lost or executed twice.
+ * pgbench runner for the client host. Verifies that no transaction was lost or executed twice.
  *
  * Every transaction inserts one row into pgbench_history and adds the same amount to an account, a teller and a branch. So after
  * a run the history has exactly as many new rows as pgbench counted transactions, and the four sums are equal.
@@ -14,9 +14,9 @@ export type PgbenchOptions = {
   readonly host: string;
   readonly clientsCount: number;
   readonly durationSeconds: number;
-  /** Transactions a second to aim at, with prepared statements; left out: as many as it can. */
+  /** Target transactions per second, using prepared statements. Default: unlimited. */
   readonly rate?: number | undefined;
-  /** The file of a transaction in place of pgbench's own. It has to add one row to pgbench_history. */
+  /** Custom transaction script, which must add one row to pgbench_history. */
   readonly scriptPath?: string | undefined;
   readonly onProgress?: (progress: PgbenchProgress) => void;
 };
@@ -30,13 +30,13 @@ export type PgbenchResult = {
   readonly tps: number;
   readonly latency: LatencyFigures;
   readonly samplesMs: readonly number[];
-  /** Transactions that pgbench saw committed and the database does not have (positive), or the other way round. */
+  /** Committed transactions missing from the database; negative if there are extra ones. */
   readonly lostCount: number;
-  /** Whether accounts, tellers, branches and history agree. */
+  /** True if the sums of accounts, tellers, branches and history match. */
   readonly sumsAgree: boolean;
 };
 
-/** Until a server that boots is asked again. */
+/** Timeout of one readiness query. */
 const helloSeconds = 60;
 /** A new connection to a protected guest took 26 s where two labs shared two cores; only one that hangs takes this long. */
 const querySeconds = 300;
@@ -62,7 +62,7 @@ export async function runPgbench(lab: Pick<Lab, "spawn" | "execute">, options: P
       clientsCount,
       transactionsCount,
       failedCount: parseFigure(output, /failed transactions: (\d+)/),
-      // Not said at all when there was not one transaction.
+      // pgbench omits tps if no transaction completed.
       tps: transactionsCount === 0 ? 0 : round(parseFigure(output, /tps = ([0-9.]+) \(without initial/)),
       latency: summarizeLatencies(samplesMs),
       samplesMs,
@@ -139,7 +139,7 @@ function runToEnd(
       if (status === 0) {
         resolve(output);
       } else {
-        reject(new Error(`pgbench ended with ${signal ?? String(status)}:\n${said.slice(-2000)}`));
+        reject(new Error(`pgbench exited with ${signal ?? String(status)}:\n${said.slice(-2000)}`));
       }
     });
   });
@@ -148,7 +148,7 @@ function runToEnd(
 function parseFigure(output: string, pattern: RegExp): number {
   const figure = pattern.exec(output)?.[1];
   if (figure === undefined) {
-    throw new Error(`pgbench did not say ${String(pattern)}:\n${output}`);
+    throw new Error(`pgbench output does not match ${String(pattern)}:\n${output}`);
   }
   return Number(figure);
 }

@@ -1,9 +1,9 @@
 /**
- * The redis client: a minimal RESP speaker, one request under way on each connection.
+ * Redis client: minimal RESP, with one request in flight per connection.
  *
- * - `increment` proves: INCR of a key per connection must answer exactly one more than the time before, so an increment that
- *   was lost with a set-back memory or executed twice shows in the next answer.
- * - `set` measures: SET of a short value, the answer must be OK; and in the end GET must give the value of the last one.
+ * - `increment` verifies: each INCR of a per-connection key must return the previous value plus one, which reveals
+ *   rolled-back or repeated increments.
+ * - `set` measures: each SET of a short value must return OK, and a final GET must return the last value.
  */
 import { guestPorts } from "../guests.ts";
 import { Conversation, defaultConversation, type ConversationOptions, type ReplyVerdict } from "./conversation.ts";
@@ -55,7 +55,7 @@ function judgeIncrement(number: number, reply: string): ReplyVerdict | undefined
 const judgeSet = (reply: string): ReplyVerdict | undefined =>
   reply === "+OK" ? undefined : { kind: "wrong", detail: `SET answered ${JSON.stringify(reply)}` };
 
-/** The request under way when the client stopped is finished, so the value is exactly the last acknowledged number. */
+/** Stopping completes the request in flight, so the value is exactly the last acknowledged number. */
 function judgeFinal(acknowledged: number, reply: string): ReplyVerdict | undefined {
   const expected = acknowledged === 0 ? "$-1" : `$${acknowledged}`;
   return reply === expected
@@ -68,7 +68,7 @@ export function encodeCommand(words: readonly string[]): string {
   return `*${words.length}\r\n${words.map((word) => `$${Buffer.byteLength(word)}\r\n${word}\r\n`).join("")}`;
 }
 
-/** One reply: its first line, or "$" and the value of a bulk string. Arrays are never asked for. */
+/** Parses one reply: its first line, or "$" and a bulk string's value. Arrays are not needed. */
 export const takeResp: TakeReply<string> = (received) => {
   const end = received.indexOf("\r\n");
   if (end === -1) {

@@ -1,13 +1,12 @@
 /**
- * One long-lived TCP connection to a guest on which a request is answered by exactly one reply.
+ * Long-lived TCP connection to a guest, with exactly one reply per request.
  *
- * A reply that nobody asked for is as much of a fault as one that does not come, so both are told: `exchange` fails when the
- * connection breaks or nothing comes in time, and every reply outside an exchange goes to `unasked`. A connection that broke
- * is never opened again: surviving is what is tested.
+ * Both missing and unsolicited replies are faults: `exchange` fails on a broken connection or timeout, and replies
+ * outside an exchange go to `unasked`. It never reconnects, because connection survival is under test.
  */
 import { connect, type Socket } from "node:net";
 
-/** Cuts the first complete reply off what has been received, or says that there is none yet. */
+/** Parses the first complete reply in the buffer, or returns undefined if there is none yet. */
 export type TakeReply<Reply> = (
   received: Buffer,
 ) => { readonly reply: Reply; readonly lengthBytes: number } | undefined;
@@ -44,7 +43,7 @@ export class ReplyConnection<Reply> {
     });
   }
 
-  /** Set once the connection is of no use any more. */
+  /** Set once the connection has failed. */
   get broken(): ConnectionBreak | undefined {
     return this.#break;
   }
@@ -94,11 +93,11 @@ export class ReplyConnection<Reply> {
   }
 }
 
-/** For a guest that boots, and is copied meanwhile, on a machine that others keep busy: how long that takes is for the benchmark. */
+/** Allows for a guest that boots during a resync on a busy host. Speed is checked by the benchmark, not here. */
 export const GUEST_PATIENCE_MS = 180_000;
-/** The kernel asks again after 1, 3, 7, 15 and 31 s: who waits for it finds a guest that has booted half a minute late. */
+/** The kernel retransmits a SYN after 1, 3, 7, 15 and 31 s, so one long attempt could connect half a minute late. */
 const ATTEMPT_MS = 2_000;
-/** Later attempts last this part of the time so far, because a guest whose epochs take seconds answers no short one. */
+/** Later attempts last this fraction of the elapsed time, because short ones fail when epochs take seconds. */
 const ATTEMPT_SHARE = 1 / 4;
 
 /** Connects, trying again while the guest still boots; gives up after `timeoutMs` with the last error. */
@@ -140,7 +139,6 @@ function tryConnect(host: string, port: number, timeoutMs: number): Promise<Sock
   });
 }
 
-/** Replies that are lines. */
 export const takeLine: TakeReply<string> = (received) => {
   const end = received.indexOf(0x0a);
   return end === -1 ? undefined : { reply: received.toString("latin1", 0, end), lengthBytes: end + 1 };

@@ -1,7 +1,7 @@
 /**
- * One raw TCP stream between two hosts: how fast anything could be copied there. The yardstick of the first copy.
+ * Raw TCP throughput between two hosts: the baseline for the initial sync.
  *
- * The receiving process prints a line when it listens and one with what it measured, from the first byte to the last.
+ * The receiver prints one line when it listens, and one with its measurement from the first byte to the last.
  */
 import { connect, createServer } from "node:net";
 import { assert } from "../../../src/lib/assert.ts";
@@ -59,7 +59,7 @@ function receive(host: string): void {
   });
 }
 
-/** Not zeros: nothing on the way may have it easier than with a guest's memory. */
+/** Sends non-zero data, so that zero detection cannot make it faster than guest memory. */
 function send(host: string, bytes: number): void {
   const block = Buffer.alloc(1024 * 1024, "twinrun raw stream ");
   const socket = connect(streamPort, host);

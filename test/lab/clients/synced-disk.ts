@@ -1,5 +1,5 @@
 /**
- * What the synced service leaves on the disk (test/lab/images/busybox/serve-synced.sh): number N of connection C in sector
+ * On-disk format of the synced service (test/lab/images/busybox/serve-synced.sh): number N of connection C in sector
  * C * 16384 + N % 16384 as the text "C N". The same check serves the running guest and the raw image of a stopped one.
  */
 import { closeSync, openSync, readSync } from "node:fs";
@@ -7,7 +7,7 @@ import { syncedLayout } from "../guests.ts";
 import { type ReplyVerdict } from "./conversation.ts";
 
 export type SyncedRange = {
-  /** The guest's name for it. */
+  /** Device name in the guest. */
   readonly disk: "vda" | "vdb";
   readonly firstSector: number;
   readonly sectorsCount: number;
@@ -32,14 +32,14 @@ export function findNewestNumber(sectors: Buffer, connection: number): number {
   return Math.max(...numbers);
 }
 
-/** The acknowledged numbers that are not where they belong. `sectors` begins at the connection's first sector. */
+/** Reports acknowledged numbers missing from their sectors. `sectors` begins at the connection's first sector. */
 export function findMissingNumber(sectors: Buffer, connection: number, acknowledged: number): ReplyVerdict | undefined {
   const { sectorsEach, sectorBytes } = syncedLayout;
   const textOf = (number: number): string => {
     const start = (number % sectorsEach) * sectorBytes;
     return sectors.toString("latin1", start, start + sectorBytes).replace(/[\n\0]+$/, "");
   };
-  // One more may be there that was never acknowledged; it has then taken the place of the oldest.
+  // One unacknowledged number may have overwritten the oldest.
   const oldest = Math.max(1, acknowledged - sectorsEach + 2);
   const numbers = Array.from({ length: Math.max(0, acknowledged - oldest + 1) }, (_, index) => oldest + index);
   const missing = numbers.filter((number) => textOf(number) !== `${connection} ${number}`);
@@ -48,14 +48,14 @@ export function findMissingNumber(sectors: Buffer, connection: number, acknowled
     return undefined;
   }
   const found = textOf(first) === "" ? "nothing" : `"${textOf(first).slice(0, 40)}"`;
-  // A few in one place, all from some moment on, or a read that came to an early end: that tells them apart.
+  // These details distinguish a local hole, a lost tail and a short read.
   const extent = `${missing.length} of ${numbers.length} are missing up to ${missing.at(-1) ?? first}`;
   const read = `${Math.floor(sectors.length / sectorBytes)} sectors were read`;
   const detail = `number ${first} was acknowledged, its sector holds ${found}; ${extent}; ${read}`;
   return { kind: "lost", detail };
 }
 
-/** The same for a raw image on this machine. `imagePaths` are the guest's disks in order. */
+/** Runs the same check on local raw images. `imagePaths` are the guest's disks in order. */
 export function findMissingInImage(
   imagePaths: readonly string[],
   connection: number,

@@ -1,14 +1,14 @@
-/** Plain requests to an API server, for tests of what it answers: no retries, no watches, nothing is parsed but JSON. */
+/** Minimal API server client for testing its responses: no retries or caching, and only JSON parsing. */
 import { readFileSync } from "node:fs";
 import { Agent, request } from "node:https";
 import { type Certificate } from "./certificates.ts";
 
 export type ApiRequest = {
   readonly body?: unknown;
-  /** What the body is; a kind of patch for PATCH. */
+  /** Content type, which selects the patch type for PATCH. */
   readonly type?: string;
   readonly accept?: string;
-  /** More headers, such as those that say whom an administrator plays. */
+  /** Additional headers, e.g. for impersonation. */
   readonly headers?: Readonly<Record<string, string>>;
 };
 export type ApiAnswer = { readonly status: number; readonly body: unknown };
@@ -25,7 +25,7 @@ export class ApiClient {
     this.#agent = new Agent({ keepAlive: true, cert, key, ca });
   }
 
-  /** Whatever the server answers; rejected only when it does not. */
+  /** Resolves with any HTTP status; rejects only on transport errors. */
   send(method: string, path: string, { body, type, accept, headers: more }: ApiRequest = {}): Promise<ApiAnswer> {
     const text = body === undefined ? undefined : JSON.stringify(body);
     const headers = { accept: accept ?? "application/json", "content-type": type ?? "application/json", ...more };
@@ -41,7 +41,7 @@ export class ApiClient {
     });
   }
 
-  /** Resolves at the first change in a list since it had this resourceVersion, and after a minute without one. */
+  /** Resolves at the list's first change after this resourceVersion, or after a minute. */
   waitForChange(path: string, resourceVersion: string, signal: AbortSignal): Promise<void> {
     const query = `watch=1&timeoutSeconds=60&resourceVersion=${resourceVersion}`;
     return new Promise((resolve, reject) => {
@@ -65,6 +65,6 @@ function parseBody(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
-    return text; // The health checks answer in words.
+    return text; // Health endpoints return plain text.
   }
 }

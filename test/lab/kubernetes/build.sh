@@ -122,7 +122,7 @@ provide_go() {
     say "fetching $toolchain, as the machine's Go is too old: $(go version)"
     source=$(cd "$target" && GOTOOLCHAIN=local go mod download -json \
       "golang.org/toolchain@v0.0.1-$toolchain.$(go env GOOS)-$(go env GOARCH)" | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')
-    [ -d "$source" ] || fail "$toolchain cannot be had; install Go 1.24 or newer"
+    [ -d "$source" ] || fail "cannot download $toolchain; install Go 1.24 or newer"
     rm -rf "$own.new"
     cp -r "$source" "$own.new"
     chmod -R u+w "$own.new"
@@ -131,7 +131,7 @@ provide_go() {
     mv "$own.new" "$own"
   fi
   go=$own/bin/go
-  # The old one's directory of libraries may be in the environment.
+  # The old Go's GOROOT may be in the environment.
   export GOROOT=$own
   can_build || fail "$("$go" version) cannot build it: $(cat "$target/go.log")"
 }
@@ -148,16 +148,16 @@ show_progress() {
   done
 }
 
-# All in one go: what they share is looked at once, and both cores have work to the end. usage: build MODULES STAMPS PACKAGE...
+# A single build compiles shared packages once and keeps all cores busy. usage: build MODULES STAMPS PACKAGE...
 build() {
   local modules=$1 stamps=$2 names log total started=$SECONDS package
   shift 2
   names=$(for package in "$@"; do echo -n " ${package##*/}"; done)
   log=$target/${names##* }.log
-  say "fetching what is needed for$names"
+  say "fetching the modules for$names"
   total=$(cd "$modules" && "$go" list -deps "$@" 2>"$log" | wc -l) || {
     tail -5 "$log" >&2
-    fail "modules cannot be had, see $log"
+    fail "cannot download the modules, see $log"
   }
   say "compiling$names"
   rm -rf "$target/new" && mkdir "$target/new"
@@ -167,9 +167,9 @@ build() {
     -ldflags "-s -w $stamps" "$@") 2>&1 |
     tee "$log" | show_progress "$total" || {
     tail -15 "$log" >&2
-    fail "it did not compile, all of the compiler's output: $log"
+    fail "compilation failed, see $log"
   }
-  # Only when whole: a run that was cut off leaves nothing that looks ready.
+  # Publish only complete builds, so that an interrupted run leaves nothing that looks ready.
   mv "$target"/new/* "$target"
   rmdir "$target/new"
   say "ready after $((SECONDS - started)) s:$names"
@@ -181,7 +181,7 @@ build_kubernetes() {
 
 build_helm() {
   local minor=${version#v1.} supposing stamps="-X helm.sh/helm/v3/internal/version.version=$helm_version"
-  # The Kubernetes that `helm template` and `helm lint` suppose when they are not told.
+  # The Kubernetes that `helm template` and `helm lint` assume by default.
   for supposing in chartutil lint/rules; do
     stamps="$stamps -X helm.sh/helm/v3/pkg/$supposing.k8sVersionMajor=1"
     stamps="$stamps -X helm.sh/helm/v3/pkg/$supposing.k8sVersionMinor=${minor%%.*}"
@@ -189,7 +189,7 @@ build_helm() {
   build "$here/helm" "$stamps" helm.sh/helm/v3/cmd/helm
 }
 
-# Installed they would be services of this machine, which nobody asked for.
+# Unpack only: installing the packages would start services on this host.
 unpack_debian() {
   local root=${target%/*}/debian
   if [ ! -d "$root" ]; then
@@ -198,7 +198,7 @@ unpack_debian() {
     (cd "$root.new/packages" &&
       apt-get -q download containerd runc containernetworking-plugins busybox-static) >"$target/debian.log" 2>&1 || {
       tail -5 "$target/debian.log" >&2
-      fail "the packages cannot be had; apt-get update as root may help"
+      fail "cannot download the packages; apt-get update as root may help"
     }
     for package in "$root.new"/packages/*.deb; do
       dpkg -x "$package" "$root.new"
@@ -228,7 +228,7 @@ mkdir -p "$target"
 # Two runs at once would only compile the same twice.
 exec 9>"$target/lock"
 flock --nonblock 9 || {
-  say "another run is at it, waiting"
+  say "waiting for another run to finish"
   flock 9
 }
 wanted=()

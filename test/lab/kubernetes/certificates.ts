@@ -1,9 +1,9 @@
 /**
- * Certificates as a Kubernetes cluster wants them: one authority for servers, clients and nodes, another for the API server's
- * own requests to aggregated API servers, and the key that signs tokens of service accounts.
+ * Kubernetes PKI: a CA for servers, clients and nodes, a front-proxy CA for aggregated API servers, and the service
+ * account token signing key.
  *
- * Made with the openssl program, for Node cannot. Ten of them take a quarter of a second. What Twinrun itself needs between
- * its processes is made by src/platform/net/pki.ts; these differ in that subjects carry users and groups.
+ * Uses openssl, because Node cannot issue certificates; ten take a quarter of a second. Unlike Twinrun's own
+ * certificates (src/platform/net/pki.ts), these have users and groups in their subjects.
  */
 import { execFile } from "node:child_process";
 import { writeFile } from "node:fs/promises";
@@ -19,7 +19,7 @@ export type Certificate = { readonly certPath: string; readonly keyPath: string;
 export type KubeCertificateWish = {
   /** Name of the files. */
   readonly name: string;
-  /** `/O=GROUP/CN=USER` for whoever shows it to the API server. */
+  /** `/O=GROUP/CN=USER` for clients of the API server. */
   readonly subject: string;
   /** Names and addresses, for servers. */
   readonly hosts?: readonly string[];
@@ -74,7 +74,7 @@ export class LabAuthority {
   }
 }
 
-/** The key that signs tokens of service accounts; the path of its private and of its public half. */
+/** Creates the key pair that signs service account tokens. */
 export async function createTokenKey(directory: string): Promise<{ privatePath: string; publicPath: string }> {
   const [privatePath, publicPath] = [join(directory, "tokens.key"), join(directory, "tokens.pub")];
   await openssl(["genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", privatePath]);

@@ -10,7 +10,7 @@ import { findRemedy, type ProgramName } from "./programs.ts";
 
 const startMsMax = 180_000;
 
-/** Skipped with the way to mend it where the programs are missing. */
+/** Skips the suite with installation instructions if binaries are missing. */
 function describeWith(names: readonly ProgramName[]): typeof describe | typeof describe.skip {
   const remedy = findRemedy(names);
   if (remedy !== undefined) {
@@ -19,13 +19,13 @@ function describeWith(names: readonly ProgramName[]): typeof describe | typeof d
   return remedy === undefined ? describe : describe.skip;
 }
 
-/** The programs of the control plane that has this directory: they were started in it. */
+/** Finds a control plane's processes by their working directory. */
 const listProcesses = (directory: string): string[] =>
   readdirSync("/proc").filter((name) => {
     try {
       return /^[0-9]+$/.test(name) && readlinkSync(`/proc/${name}/cwd`) === directory;
     } catch {
-      return false; // It ended while we looked.
+      return false; // The process exited during the scan.
     }
   });
 
@@ -38,7 +38,7 @@ async function waitUntil(holds: () => boolean): Promise<void> {
 
 describeWith(["etcd", "kube-apiserver"])("a control plane on loopback", () => {
   test(
-    "serves whoever has its certificate, and stop leaves nothing",
+    "serves clients with a certificate, and stop removes everything",
     async () => {
       const plane = await startControlPlane();
       const directory = present(/^.*(?=[/])/.exec(plane.kubeconfigPath)?.[0], "directory");
@@ -58,7 +58,7 @@ describeWith(["etcd", "kube-apiserver"])("a control plane on loopback", () => {
   );
 
   test(
-    "a test that is killed takes the programs with it; its directory goes when the next one starts",
+    "its processes die with a killed test, and the next start removes its directory",
     async () => {
       const script = `
         const { startControlPlane } = await import("${new URL("control-plane.ts", import.meta.url).pathname}");
@@ -137,7 +137,7 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager", "kube-schedul
         };
         const path = "/apis/apps/v1/namespaces/default/deployments";
         expect(await plane.admin.send("POST", path, { body: deployment })).toMatchObject({ status: 201 });
-        // There is no node; that it says so shows that both did their part.
+        // There is no node, so an Unschedulable pod shows that both components work.
         expect(await waitForUnschedulable(plane)).toContain("no nodes available");
       },
       startMsMax,

@@ -1,12 +1,12 @@
 /**
- * A real Kubernetes control plane for a test: etcd and kube-apiserver, with controller manager and scheduler when asked for.
+ * Real Kubernetes control plane for tests: etcd and kube-apiserver, optionally with controller manager and scheduler.
  *
- * It lives on loopback of the machine, on a port of its own, or at an address inside a network namespace of the caller's, at
- * port 6443. etcd listens on a unix socket in a directory that only its owner may enter, so nobody else gets at the store.
- * Data are in memory and nothing is kept: `stop` kills, and removes the directory.
+ * It listens on a free loopback port, or on port 6443 in the caller's network namespace. etcd uses a Unix socket in a
+ * private directory, so other users cannot reach it. Data is in memory: `stop` kills the processes and removes the
+ * directory.
  *
- * A test that is killed takes the programs with it: each asks the kernel to kill it when its parent dies. Its directory is
- * removed by the next lab or control plane that starts, as those of labs are (test/lab/hosts.ts).
+ * The processes die with a killed test (parent-death signal). The next lab or control plane removes the leftover
+ * directory (test/lab/hosts.ts).
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { closeSync, mkdirSync, openSync, readFileSync, writeFileSync } from "node:fs";
@@ -36,28 +36,28 @@ export class ControlPlaneFailure extends Failure<
 export type ControlPlaneOptions = {
   /** A network namespace (`ip netns`) whose loopback is up. The caller deletes it, after `stop`. */
   readonly namespace?: string;
-  /** Where the API server listens; an address of the namespace, reachable from here. */
+  /** The API server's listen address in the namespace, reachable from this process. */
   readonly address?: string;
   readonly with?: readonly ("kube-controller-manager" | "kube-scheduler")[];
   /**
-   * Aggregated APIs are reached by the name of their Service, and not at its endpoints, which cannot be on loopback: a Service of
-   * type ExternalName that stands for `localhost` can.
+   * Routes to aggregated APIs by Service name. Endpoints cannot be on loopback, but an ExternalName Service can point
+   * to `localhost`.
    */
   readonly findsServicesByName?: boolean;
-  /** The API server has MutatingAdmissionPolicies, which are off by default in this version. */
+  /** Enables MutatingAdmissionPolicies, which are off by default in this version. */
   readonly hasMutatingPolicies?: boolean | undefined;
-  /** The API server takes the ID tokens of this provider; a user's name is the token's subject. */
+  /** The API server accepts the ID tokens of this provider; a user's name is the token's subject. */
   readonly oidc?: { readonly issuer: string; readonly clientId: string; readonly caPath: string };
 };
 
 const basePrograms = ["etcd", "kube-apiserver"] as const;
 const storeSocket = "store:2379";
 const serviceAddress = "10.96.0.1";
-/** For a machine that has other things to do; three seconds are usual. */
+/** Allows for a busy host; startup usually takes three seconds. */
 const patienceMs = 120_000;
 let startedCount = 0;
 
-/** A control plane that is ready, which means that the API server serves and has made its own first objects. */
+/** Starts a control plane and waits until the API server is serving and has created its initial objects. */
 export async function startControlPlane(options: ControlPlaneOptions = {}): Promise<ControlPlane> {
   const { namespace, address = "127.0.0.1", findsServicesByName = false } = options;
   const programs = requirePrograms([...basePrograms, ...(options.with ?? [])]);
@@ -76,7 +76,7 @@ export async function startControlPlane(options: ControlPlaneOptions = {}): Prom
     basePrograms.forEach((name) => {
       plane.start(name);
     });
-    // The others end when they have waited for ten seconds.
+    // The other components exit after ten seconds without an API server.
     await plane.waitUntilReady();
     options.with?.forEach((name) => {
       plane.start(name);
@@ -126,16 +126,16 @@ type Place = {
   readonly oidc: ControlPlaneOptions["oidc"];
 };
 
-/** Made by {@link startControlPlane}. */
+/** Created by {@link startControlPlane}. */
 export class ControlPlane {
   readonly #place: Place;
   readonly #certificates: Certificates;
   readonly #programs: Programs;
   readonly #children = new Map<ProgramName, ChildProcess>();
   #end: Promise<void> | undefined;
-  /** Requests as a member of system:masters, who may do everything. */
+  /** Client in the system:masters group. */
   readonly admin: ApiClient;
-  /** The same for kubectl. */
+  /** Admin kubeconfig for kubectl. */
   readonly kubeconfigPath: string;
 
   constructor(place: Place, certificates: Certificates, programs: Programs) {
@@ -150,22 +150,21 @@ export class ControlPlane {
     return this.#place.url;
   }
 
-  /** Certificates for more users and nodes are issued by this one. */
+  /** CA for additional user and node certificates. */
   get authority(): LabAuthority {
     return this.#certificates.authority;
   }
 
-  /** What a program said, one file each; removed with everything else. */
+  /** Returns a component's log file, which is removed on stop. */
   logPath(name: ProgramName): string {
     return join(this.#place.directory, `${name}.log`);
   }
 
-  /** Requests as whoever has this certificate. */
   clientOf(certificate: Certificate): ApiClient {
     return new ApiClient(this.url, certificate);
   }
 
-  /** A kubeconfig beside the others, for whoever has this certificate; JSON is YAML too. */
+  /** Writes a kubeconfig for this certificate, as JSON (which is valid YAML). */
   writeKubeconfig(name: string, { certPath, keyPath, authorityPath }: Certificate): string {
     const path = join(this.#place.directory, `${name}.kubeconfig`);
     const content = {
@@ -180,16 +179,16 @@ export class ControlPlane {
     return path;
   }
 
-  /** Starts one of the programs, with what it stored when it was {@link kill}ed. */
+  /** Starts a component. Its stored data survives {@link kill}. */
   start(name: ProgramName): void {
     const { namespace, record } = this.#place;
     const path = present(this.#programs.get(name), `${name} is one of this control plane's programs`);
     const enter = namespace === undefined ? [] : ["ip", "netns", "exec", namespace];
     const program = ["setpriv", "--pdeathsig", "KILL", path, ...this.#listArguments(name)];
-    // As nodes are: together they take no more of the processor than one computer of the lab.
+    // All components together get the CPU share of one lab node.
     const command = inControlGroup(record.id, [...enter, ...program]);
     const log = openSync(this.logPath(name), "a");
-    // A session of its own: ^C in the terminal reaches only the test, which then ends everything.
+    // In a separate session, ^C reaches only the test, which then shuts everything down.
     const child = spawn(present(command[0], "a command"), command.slice(1), {
       cwd: this.#place.directory,
       detached: true,
@@ -202,7 +201,7 @@ export class ControlPlane {
     this.#children.set(name, child);
   }
 
-  /** Ends one of the programs as a crash would. */
+  /** Simulates a crash of one component. */
   async kill(name: ProgramName): Promise<void> {
     const child = this.#children.get(name);
     if (child !== undefined) {
@@ -223,7 +222,7 @@ export class ControlPlane {
     }
   }
 
-  /** Idempotent: whoever calls waits for the same end. */
+  /** Idempotent: all callers await the same teardown. */
   stop(): Promise<void> {
     this.#end ??= this.#destroy();
     return this.#end;
@@ -241,7 +240,7 @@ export class ControlPlane {
         ({ status }) => status === 200,
         () => false,
       );
-    // Without its service account no pod can be made in a namespace; the controller manager makes it.
+    // Pods need the namespace's default service account, which the controller manager creates.
     const ofManager = this.#children.has("kube-controller-manager")
       ? ["/api/v1/namespaces/default/serviceaccounts/default"]
       : [];
@@ -253,7 +252,7 @@ export class ControlPlane {
     for (const [program, { exitCode, signalCode, pid }] of this.#children) {
       if (exitCode !== null || signalCode !== null || pid === undefined) {
         const said = this.#readLogEnd(program);
-        throw new ControlPlaneFailure({ code: "ProgramEnded", program }, `${program} ended at once:\n${said}`);
+        throw new ControlPlaneFailure({ code: "ProgramEnded", program }, `${program} exited during startup:\n${said}`);
       }
     }
   }
@@ -278,7 +277,7 @@ export class ControlPlane {
     }
   }
 
-  /** etcd takes a socket only in the form of a host and a port; it makes a file of that name where it was started. */
+  /** etcd requires socket names of the form host:port, and creates them in its working directory. */
   #listEtcdArguments(): string[] {
     const [clients, peers] = [`unix://${storeSocket}`, "unix://peers:2380"];
     return [
@@ -294,7 +293,7 @@ export class ControlPlane {
     return [
       `--etcd-servers=unix://${join(directory, storeSocket)}`,
       ...[`--bind-address=${address}`, `--advertise-address=${address}`, `--secure-port=${port}`],
-      // What is on loopback cannot be an endpoint of the service `kubernetes`, and is said to be wrong every ten seconds.
+      // A loopback address is not a valid endpoint of the `kubernetes` Service, and would log an error every ten seconds.
       ...(address.startsWith("127.") ? ["--endpoint-reconciler-type=none"] : []),
       ...[`--tls-cert-file=${server.certPath}`, `--tls-private-key-file=${server.keyPath}`],
       ...[`--client-ca-file=${authority.certPath}`, `--service-cluster-ip-range=${serviceRange}`],
@@ -335,7 +334,7 @@ export class ControlPlane {
   }
 }
 
-/** Nothing of it is kept, so there is nothing to end in order. */
+/** No data is retained, so a graceful shutdown is unnecessary. */
 function killChild(child: ChildProcess): Promise<void> {
   if (child.pid === undefined || child.exitCode !== null || child.signalCode !== null) {
     return Promise.resolve();

@@ -1,4 +1,4 @@
-/** Tests that want a real Kubernetes: skipped, with the way to mend that, where its programs are missing. */
+/** Suite wrapper for tests on real Kubernetes. Skips with installation instructions if binaries are missing. */
 import { describe } from "@jest/globals";
 import { basename } from "node:path";
 import { findRemedy, type ProgramName } from "./programs.ts";

@@ -1,17 +1,17 @@
 /**
- * Images as docker-archives, made without Docker and as `ctr images import` takes them: layers, a config for each image that
- * knows the layers' hashes, and a manifest with the names. Nothing in one tells when it was made.
+ * Writer of docker-archives for `ctr images import`, without Docker: layers, a config per image with the layer hashes,
+ * and a manifest with the names. Archives contain no build time.
  */
 import { execFileSync } from "node:child_process";
 import { linkSync, mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 
-/** `config` is what the image says of how it is started: Entrypoint, Cmd, Env, User and the like. */
+/** `config` is the runtime configuration: Entrypoint, Cmd, Env, User and so on. */
 export type ArchiveImage = { readonly name: string; readonly config: object };
 /** A tar on the same file system as the archive, and the hash of its content. */
 export type ArchiveLayer = { readonly path: string; readonly sha256: string };
 
-/** One archive for images that share their layers; under its name only when it is whole. */
+/** Atomically writes one archive for images that share their layers. */
 export function writeDockerArchive(
   path: string,
   images: readonly ArchiveImage[],

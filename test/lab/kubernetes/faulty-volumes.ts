@@ -1,15 +1,15 @@
 /**
- * Volumes of a lab that fail, hang, are slow, or have no room left: each is a file system on a loop device on a disk that does so
- * when it is told to (faulty-disk.ts). A pod sees what it sees of any volume.
+ * Lab volumes with fault injection: errors, hangs, slowness or no free space. Each is a file system on a loop device on
+ * a FaultyDisk (faulty-disk.ts), and looks like any other volume to a pod.
  *
  *   pod --> mount PATH (ext4) --> loop device --> PATH.device, served by FaultyDisk --> PATH.device.store on the node's disk
- *           in the node              of this machine, as the disk below it is
+ *           in the node           on the host, like the disk below it
  *
- * The disk is served outside the node: a daemon in it would be the last who holds the node's mounts, and would wait at its end
- * for a file system that only itself can answer for.
+ * The daemon runs outside the node. Inside, it would be the last holder of the node's mounts and deadlock on exit,
+ * waiting for the file system that it serves itself.
  *
- * Without a journal: a disk that fails for a while makes single requests fail, and not the whole file system read-only, which no
- * program in a pod could mend.
+ * There is no journal, so a temporary fault fails single requests. Otherwise the file system would become read-only,
+ * which no pod could repair.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { truncateSync, writeFileSync } from "node:fs";
@@ -21,27 +21,27 @@ import { type LabNode } from "./node.ts";
 
 type FaultyVolume = { readonly node: string; readonly path: string; readonly disk: FaultyDisk };
 
-/** Of what is claimed: there is room for the file system, and for others who take it. */
+/** Multiple of the claimed size, leaving space for file system overhead and other consumers. */
 const ROOM = 2;
 const RELEASE_MS = 30_000;
-/** Three times the pace of a slow disk, at which a synced write behind the reader takes up to five seconds. */
+/** Three times the rate of a slow disk, at which a synced write behind the reader takes up to five seconds. */
 const CROWDED_REQUESTS_PER_SECOND = 12;
 
-/** What can be the matter with one. */
+/** `crowded` is a slow disk that another workload saturates. */
 export const volumeTroubles = ["write", "read", "slow", "crowded", "hang", "full"] as const;
 export type VolumeTrouble = (typeof volumeTroubles)[number];
 
 export class FaultyVolumes {
   readonly #nodeOf: (name: string) => LabNode;
   readonly #volumes: FaultyVolume[] = [];
-  /** The programs that keep crowded disks busy. */
+  /** The processes that keep crowded disks busy. */
   readonly #readers = new Map<FaultyDisk, ChildProcess>();
 
   constructor(nodeOf: (name: string) => LabNode) {
     this.#nodeOf = nodeOf;
   }
 
-  /** Puts one where the node has a directory, before anybody uses that; nothing where there is one already. */
+  /** Mounts a volume over an unused directory of the node. Idempotent. */
   async make(node: string, path: string, claimedBytes: number): Promise<void> {
     if (this.#volumes.some((volume) => volume.path === path)) {
       return;
@@ -56,7 +56,7 @@ export class FaultyVolumes {
     await this.#nodeOf(node).execute(["sh", "-c", `rmdir ${path}/lost+found && chmod 777 ${path}`]);
   }
 
-  /** The node has its power back. */
+  /** Remounts a node's volumes after power-on. */
   async mountAgain(node: string): Promise<void> {
     for (const volume of this.#volumes.filter((each) => each.node === node)) {
       const deadlineMs = Date.now() + RELEASE_MS;
@@ -68,7 +68,7 @@ export class FaultyVolumes {
     }
   }
 
-  /** Begins, for the newest volume of the node, and goes on until {@link mend} there. */
+  /** Injects a fault into the node's newest volume, until {@link mend}. */
   async begin(node: string, trouble: VolumeTrouble): Promise<void> {
     const volume = present(
       this.#volumes.findLast((each) => each.node === node),
@@ -78,7 +78,7 @@ export class FaultyVolumes {
       case "write":
       case "read":
         await volume.disk.fail(trouble, "EIO");
-        // What this machine remembers of it would not be read from it.
+        // Drop the page cache, so that reads reach the disk.
         runCommand(["dd", `of=${volume.disk.path}`, "oflag=nocache", "conv=notrunc", "count=0", "status=none"]);
         break;
       case "slow":
@@ -96,7 +96,7 @@ export class FaultyVolumes {
     }
   }
 
-  /** All volumes of a node are as good as new; what was written is there. */
+  /** Clears the faults of all of a node's volumes, preserving their data. */
   async mend(node: string): Promise<void> {
     for (const { disk, path } of this.#volumes.filter((volume) => volume.node === node)) {
       await this.#mendDisk(disk);
@@ -106,7 +106,7 @@ export class FaultyVolumes {
     }
   }
 
-  /** Before the nodes go: nothing is held up by them any more. */
+  /** Call before stopping the nodes, so that no disk blocks the shutdown. */
   async mendDisks(): Promise<void> {
     await Promise.all(this.#volumes.map(({ disk }) => this.#mendDisk(disk)));
   }
@@ -117,18 +117,18 @@ export class FaultyVolumes {
   }
 
   async #mount({ node, path, disk }: FaultyVolume): Promise<void> {
-    // Through this machine's memory: past it, kernels (6.18) write blocks of a file system to the wrong places through FUSE.
+    // Use the page cache: with direct I/O through FUSE, Linux 6.18 writes blocks to the wrong offsets.
     const loop = runCommand(["losetup", "--find", "--show", "--direct-io=off", disk.path]).trim();
     try {
       // With the default, dioread_nolock, newly allocated blocks whose writeback failed stay unreadable after the disk recovers.
       await this.#nodeOf(node).execute(["mount", "-t", "ext4", "-o", "dioread_lock", loop, path]);
     } finally {
-      // It goes when nobody has it mounted any more.
+      // The loop device is released at the last unmount.
       runCommand(["losetup", "--detach", loop]);
     }
   }
 
-  /** A slow disk answers rare requests at once. Behind a reader that takes all that the disk can do, each request waits. */
+  /** Throttling does not delay occasional requests. Behind a reader that saturates the disk, every request waits. */
   async #crowd(disk: FaultyDisk): Promise<void> {
     await disk.slowDown(CROWDED_REQUESTS_PER_SECOND);
     if (!this.#readers.has(disk)) {
@@ -145,9 +145,9 @@ export class FaultyVolumes {
     await disk.slowDown(0);
   }
 
-  /** Somebody else takes all the room there is. */
+  /** Consumes all free space. */
   async #fill({ node, path }: FaultyVolume): Promise<void> {
-    // By single blocks of the file system in the end; what does not end well here has done what it should.
+    // Finish with single blocks. dd is expected to fail.
     const writes = ["64k", "4k"].map((size) => `dd if=/dev/zero of=${path}/ballast-${size} bs=${size} conv=fsync`);
     await this.#nodeOf(node).execute(["sh", "-c", `${writes.join("; ")}; true`]);
   }

@@ -1,9 +1,8 @@
 /**
- * What a node's containerd has when it has imported some images, made once and kept in the cache: a node gets it by hard links.
- * To import a gigabyte takes half a minute for each of three nodes, and to delete it again at the end another.
+ * Cache of containerd stores with imported images, hard-linked into each node. Importing a gigabyte takes half a minute
+ * for each of three nodes, and deleting it another.
  *
- * Files that containerd and overlayfs read are never written again, so nodes can share them: what is written to goes into files
- * made anew. Only containerd's databases are copied.
+ * containerd and overlayfs never modify these files in place, so nodes can share them. Only containerd's databases are copied.
  */
 import { spawn } from "node:child_process";
 import { createHash, randomUUID } from "node:crypto";
@@ -34,12 +33,12 @@ export class ImageImportFailure extends Failure<{ readonly code: "ImageNotImport
 /** The image that every node has: busybox, and nothing else. */
 export const busyboxImage = "docker.io/lab/busybox:1";
 
-/** More than this many are not kept; those used last are. */
+/** The least recently used stores beyond this count are removed. */
 const storesMax = 5;
 const patienceMs = 60_000;
 
 /**
- * The root directory of a containerd that has busybox and these docker-archives; made now if this set never was. The first archive
+ * The root directory of a containerd that has busybox and these docker-archives; built if it is not cached. The first archive
  * gets a store of its own, on which the others build, so it should be the large one that seldom changes.
  */
 export async function provideImageStore(archives: readonly string[], say: (line: string) => void): Promise<string> {
@@ -54,7 +53,7 @@ export async function provideImageStore(archives: readonly string[], say: (line:
       say(`importing ${archives.length} images, once`);
       await provideStore(base, archives.slice(0, 1));
       await provideStore(store, archives.slice(1), base);
-      say(`images are imported, it took ${Math.round((performance.now() - startedAtMs) / 1000)} s`);
+      say(`images imported in ${Math.round((performance.now() - startedAtMs) / 1000)} s`);
     }
     for (const path of [base, store].filter((each) => existsSync(each))) {
       utimesSync(path, new Date(), new Date());
@@ -68,7 +67,7 @@ export async function provideImageStore(archives: readonly string[], say: (line:
 
 /** A copy for one node, which may write to it. */
 export async function copyImageStore(store: string, target: string): Promise<void> {
-  // On another file system there are no links, only copies.
+  // Hard links cannot cross file systems, so fall back to copying.
   if (!(await isDone(["cp", "--archive", "--link", store, target]))) {
     await rm(target, { recursive: true, force: true });
     if (!(await isDone(["cp", "--archive", store, target]))) {
@@ -95,7 +94,7 @@ function isDone(command: readonly string[]): Promise<boolean> {
   });
 }
 
-/** By name, size and time: archives are large, and whoever makes one anew gives it another time at least. */
+/** Hashes name, size and mtime only: archives are large, and a rebuild changes the mtime. */
 function hashArchives(archives: readonly string[]): string {
   const busybox = join(requireDebianRoot(), "bin/busybox");
   const hash = createHash("sha256");
@@ -128,7 +127,7 @@ async function provideStore(store: string, archives: readonly string[], base?: s
   }
 }
 
-/** By a containerd of its own, whose mounts nobody else sees. */
+/** Imports with a temporary containerd in a private mount namespace. */
 async function importImages(root: string, directory: string, archives: readonly string[]): Promise<void> {
   const socket = join(directory, "socket");
   const config = join(directory, "config.toml");
@@ -148,7 +147,7 @@ async function importImages(root: string, directory: string, archives: readonly 
     const startedAtMs = performance.now();
     while (!(await ctr("version"))) {
       if (containerd.exitCode !== null || performance.now() - startedAtMs > patienceMs) {
-        throw new ImageImportFailure({ code: "ImageNotImported" }, "containerd does not answer");
+        throw new ImageImportFailure({ code: "ImageNotImported" }, "containerd is not responding");
       }
       await sleep(50);
     }
@@ -171,7 +170,7 @@ disabled_plugins = ["io.containerd.grpc.v1.cri"]
   address = "${socket}"
 `;
 
-/** In the background, because it takes many seconds. A node that was given a store has links of its own. */
+/** Deletes in the background, because it takes many seconds. Nodes keep their own hard links. */
 function removeOldStores(folder: string): void {
   const trash = `${folder}-trash`;
   mkdirSync(trash, { recursive: true });

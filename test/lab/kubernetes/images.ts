@@ -8,8 +8,8 @@
  *   docker.io/twinrun/twinrun-vault:VERSION   on request: the first with QEMU's tools for disks, but without QEMU itself
  *   docker.io/lab/etcd:1                      the etcd of this machine
  *
- * Kept in $TWINRUN_CACHE/kubernetes/twinrun-images, named by the hash of all they are made of; layers that did not change are
- * taken from there. Needs root, as the hook's compiled code is made by the user it runs as.
+ * Kept in $TWINRUN_CACHE/kubernetes/twinrun-images, named by the hash of their inputs; layers that did not change are
+ * reused. Needs root to compile the hook's code as its runtime user.
  *
  * Run directly (`node test/lab/kubernetes/images.ts`) it provides them and prints the archives' paths.
  */
@@ -69,7 +69,7 @@ const images: readonly Image[] = [
   { name: twinrunImage, config: nodeConfig },
   {
     name: hookImage,
-    // How src/main/hook.ts fits into what a sidecar gets.
+    // These heap limits fit src/main/hook.ts into a sidecar's memory limit.
     config: {
       Entrypoint: ["node", "--max-semi-space-size=1", "--max-old-space-size=24", "src/main/hook.ts"],
       Env: [searchPath, `NODE_COMPILE_CACHE=/${home}/.cache/hook`],
@@ -79,7 +79,7 @@ const images: readonly Image[] = [
   },
 ];
 
-/** Archives with all images; made now if what they are made of has changed. */
+/** Returns the archives of all images, rebuilding those whose inputs have changed. */
 export async function provideTwinrunImages(say: Say): Promise<readonly string[]> {
   const folder = join(cachePath(), "kubernetes/twinrun-images");
   mkdirSync(folder, { recursive: true });
@@ -114,14 +114,14 @@ function provideLayer(folder: string, name: string, key: string, fill: (root: st
   return { path, hash: key };
 }
 
-/** Everybody may enter it, for it is what a container has as its root. */
+/** A container's root directory must be world-readable. */
 function makeRoot(folder: string): string {
   const root = mkdtempSync(join(folder, "making-"));
   chmodSync(root, 0o755);
   return root;
 }
 
-/** Files of the machine that a program needs to run, itself among them. */
+/** Lists a binary and its shared libraries. */
 function listLoaded(program: string): string[] {
   const said = execFileSync("ldd", [program], { encoding: "utf8" });
   return [program, ...[...said.matchAll(/(\/\S+) \(0x/g)].map((match) => match[1] ?? "")];
@@ -136,7 +136,7 @@ function listBaseFiles(): string[] {
   return [...new Set([...libraries, opensslConfig])];
 }
 
-/** Under the same path, whatever the links that lead there are here. */
+/** Copies a file to the same path under `root`, resolving symlinks. */
 function copyInto(root: string, path: string): void {
   mkdirSync(join(root, dirname(path)), { recursive: true });
   copyFileSync(path, join(root, path));
@@ -162,7 +162,7 @@ function fillBase(root: string): void {
   writeFileSync(join(root, "etc/group"), groups.join(""));
 }
 
-/** Node, and the packages that production needs, without what only an editor reads. */
+/** Adds Node and the production dependencies, without types, source maps and docs. */
 function fillModules(root: string): void {
   const target = join(root, home);
   mkdirSync(target, { recursive: true });
@@ -199,7 +199,7 @@ const listSource = (): string[] =>
     .map((entry) => join(entry.parentPath, entry.name))
     .sort();
 
-/** What is in the checkout, and the hook's code as Node compiled it. */
+/** Builds the layer with the checkout's sources and the hook's compile cache. */
 async function provideSource(folder: string, below: readonly Layer[], shimPath: string): Promise<Layer> {
   execFileSync("bash", ["config/tools/setup.sh", "pages"], { cwd: checkout, stdio: "ignore" });
   const key = hashOf(
@@ -236,7 +236,7 @@ function fillSource(root: string, shimPath: string): void {
   copyFileSync(shimPath, join(target, "build/twinrun-shim.so"));
 }
 
-/** Starts the hook once, in the image and as its user, both of which are part of the compiled code's name; ends it in order. */
+/** Fills the compile cache by running the hook once to a clean exit. The image path and user are part of the cache key. */
 async function compileHook(root: string): Promise<void> {
   const { config } = present(
     images.find(({ name }) => name === hookImage),
@@ -303,7 +303,7 @@ function provideArchive(folder: string, wish: ArchiveWish): string {
 
 const recipes = [import.meta.filename, join(import.meta.dirname, "docker-archive.ts")];
 
-/** By content and name of files, and by the recipes, which say what becomes of them. */
+/** Hashes the names and contents of the files and of the build recipes. */
 function hashOf(files: readonly string[], texts: readonly string[] = []): string {
   const hash = createHash("sha256");
   for (const path of [...files, ...recipes]) {

@@ -1,4 +1,4 @@
-/** A computer in the guests' network `lan` of a lab, and in no other: where clients of guests run. */
+/** Client host of a lab, attached only to the guest network `lan`. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { collectOutput } from "../command-output.ts";
 import { type SpawnOptions } from "../hosts.ts";
@@ -11,7 +11,7 @@ export class LabClient {
     this.#namespace = namespace;
   }
 
-  /** As hosts of test/lab/hosts.ts do. */
+  /** Same interface as the hosts of test/lab/hosts.ts. */
   spawn(_host: "c", command: readonly string[], options: SpawnOptions = {}): ChildProcess {
     const child = spawn("ip", ["netns", "exec", this.#namespace, ...command], {
       detached: true,
@@ -22,13 +22,13 @@ export class LabClient {
     return child.once("exit", () => this.#children.delete(child));
   }
 
-  /** Kills its programs and flushes its ARP cache: the next VM may have the same IP address with another MAC address. */
+  /** Kills its processes and flushes its ARP cache: the next VM may have the same IP address with another MAC address. */
   async reset(): Promise<void> {
     this.#children.forEach((child) => child.kill("SIGKILL"));
     await this.execute("c", ["ip", "neighbour", "flush", "all"]);
   }
 
-  /** Runs such a program to its end; its standard output, or a failure with what it said. */
+  /** Runs a command. Returns stdout, or throws with stderr. */
   execute(host: "c", command: readonly string[]): Promise<string> {
     return collectOutput(this.spawn(host, command), command, "the client");
   }

@@ -6,7 +6,7 @@ import { dirname, join } from "node:path";
 import { present } from "../../../src/lib/assert.ts";
 import { findDebianRoot, findRemedy } from "./programs.ts";
 
-/** The first time images are built. */
+/** The first run builds the images. */
 const patienceMs = 900_000;
 const script = new URL("lab-command.ts", import.meta.url).pathname;
 const isPossible = findRemedy(["etcd", "kube-apiserver", "kubelet", "kube-proxy", "kubectl", "helm"]) === undefined;
@@ -33,24 +33,24 @@ describeLab("a lab that stays for a person", () => {
     return { status, stdout, stderr };
   }
 
-  /** What a person sees who sourced the lab's environment. */
+  /** Runs a command with the lab's environment sourced. */
   function type(line: string): string {
     const { stdout, stderr } = spawnSync("sh", ["-c", `. ${directory}/env && ${line}`], { encoding: "utf8" });
     return stderr === "" ? stdout : `${stdout}${stderr}`;
   }
 
   test(
-    "goes up, is told what happens, and goes down",
+    "starts, accepts commands and stops",
     () => {
       expect(run("help")).toEqual({ status: 1, stdout: "", stderr: expect.stringContaining("make lab") });
       const started = run("up");
       expect(started).toMatchObject({ status: 0, stderr: "" });
       const kubeconfig = present(/(\S+[.]kubeconfig)/.exec(started.stdout)?.[1], "kubeconfig");
       expect(type("kubectl get nodes -o name")).toBe("node/node-a\nnode/node-b\nnode/node-c\n");
-      // Once more it is the same one.
+      // A second start reuses the lab.
       expect(run("up").stdout).toContain(kubeconfig);
 
-      // The guest that it brings along becomes what it is meant to be.
+      // The sample guest becomes protected.
       expect(type(`kubectl apply --filename ${directory}/guest.yaml`)).toBe("protectedvm.twinrun.dev/web created\n");
       const condition = "--namespace shop protectedvm/web --for condition=Ready --timeout 10m";
       expect(type(`kubectl wait ${condition}`)).toBe("protectedvm.twinrun.dev/web condition met\n");

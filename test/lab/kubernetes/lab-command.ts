@@ -1,14 +1,14 @@
 /**
- * A lab that goes on running for a person: a Kubernetes of three nodes, the stand-in for KubeVirt, Twinrun installed by its chart.
- * `make lab`, `make lab-down`, and what can happen to it.
+ * CLI of the interactive lab (`make lab`, `make lab-down` and fault injection): three Kubernetes nodes, the KubeVirt
+ * stand-in and the Twinrun chart.
  *
- * usage: lab-command.ts up        starts it, and says how to use it
- *        lab-command.ts down      nothing of it stays
- *        lab-command.ts help      all that can be done with it, with its names in place
+ * usage: lab-command.ts up        starts the lab and prints instructions
+ *        lab-command.ts down      removes the lab
+ *        lab-command.ts help      lists all commands for the running lab
  *
- * The lab belongs to one process of its own, lab-supervisor.ts, which `up` leaves behind. It takes commands on a socket
- * (lab-socket.ts) and ends everything when it is told to, or by SIGTERM; killed with -9 it takes the nodes with it. Beside the
- * socket is what a person needs: `env` to be sourced, `guest.yaml` to be applied.
+ * `up` starts lab-supervisor.ts in the background. It owns the lab, takes commands on a socket (lab-socket.ts), and
+ * removes everything on `down` or SIGTERM; after kill -9 the nodes die with it. Next to the socket are `env` to source
+ * and `guest.yaml` to apply.
  *
  * This file imports little: loading the lab's code takes seconds of CPU time away from the VMs just before a fault.
  */
@@ -17,7 +17,7 @@ import { closeSync, mkdirSync, openSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { askLab, LabRefusal, labDirectory } from "./lab-socket.ts";
 
-/** Starts the supervisor and leaves it behind. */
+/** Starts the supervisor in the background. */
 async function up(): Promise<void> {
   mkdirSync(labDirectory, { recursive: true });
   const running = await askLab(["help"]).catch(() => undefined);
@@ -50,11 +50,11 @@ async function up(): Promise<void> {
 async function down(): Promise<void> {
   try {
     await askLab(["down"]);
-    print("the lab is gone");
+    print("lab removed");
   } catch {
     const { removeDeadLabs } = await import("../hosts.ts");
     await removeDeadLabs(print);
-    print("no lab runs");
+    print("no lab is running");
   }
 }
 
@@ -72,7 +72,7 @@ try {
       await down();
       break;
     default:
-      // The supervisor is elsewhere.
+      // The supervisor has a different working directory.
       print(await askLab(name === "import" ? [name, ...args.map((path) => resolve(path))] : [name, ...args]));
   }
 } catch (cause) {

@@ -1,6 +1,6 @@
 /**
- * How whoever wants something of a lab asks the process that has it: over a socket in build/lab, or in TWINRUN_LAB for another lab
- * beside that. A command and its arguments go there as a line of JSON, an {@link LabAnswer} comes back.
+ * Client of the lab supervisor's socket in build/lab, or in TWINRUN_LAB for a second lab. A request is a JSON line with
+ * a command and its arguments, and the response is a {@link LabAnswer}.
  */
 import { connect, type Socket } from "node:net";
 import { join, resolve } from "node:path";
@@ -10,26 +10,26 @@ export class LabRefusal extends Failure<{ readonly code: "NoLab" | "NotUnderstoo
 
 /** One lab for each directory. */
 export const labDirectory = resolve(process.env["TWINRUN_LAB"] ?? join(import.meta.dirname, "../../../build/lab"));
-/** A socket's path may have no more than a hundred characters, so both ends go to its directory first. */
+/** Socket paths are limited to about 100 characters, so both ends change to its directory first. */
 export const socketName = "socket";
 
 export type LabAnswer =
   { readonly tag: "done"; readonly text: string } | { readonly tag: "failed"; readonly message: string };
 
-/** The name of the disk image that the lab has for new machines. */
+/** Name of the lab's disk image for new VMs. */
 export const webImageName = "busybox.img";
 
-/** What the command `facts` answers, as JSON. */
+/** JSON output of the `facts` command. */
 export type LabFacts = {
   readonly kubeconfigPath: string;
-  /** The certificate of the authority that has signed those of the API server and the console. */
+  /** Certificate of the CA that signed the API server's and the console's certificates. */
   readonly authorityPath: string;
   readonly nodeNames: readonly string[];
-  /** A network namespace of this machine: the computer whose only network is the guests'. */
+  /** Network namespace of the client host, attached only to the guest network. */
   readonly clientNamespace: string;
 };
 
-/** The answer of the lab that runs; a failure when there is none, or it could not do it. */
+/** Sends a command and returns its output. Throws if no lab is running or the command fails. */
 export async function askLab(command: readonly string[]): Promise<string> {
   const socket = await connectToLab();
   socket.write(`${JSON.stringify(command)}\n`);
@@ -48,7 +48,7 @@ function connectToLab(): Promise<Socket> {
   const here = process.cwd();
   return new Promise((resolve, reject) => {
     const refuse = (): void => {
-      reject(new LabRefusal({ code: "NoLab" }, "no lab runs: make lab"));
+      reject(new LabRefusal({ code: "NoLab" }, "no lab is running: start one with make lab"));
     };
     try {
       process.chdir(labDirectory);

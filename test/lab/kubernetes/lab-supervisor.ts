@@ -18,7 +18,7 @@ const checkout = join(import.meta.dirname, "../../..");
 const inDirectory = (name: string): string => join(labDirectory, name);
 
 type Command = {
-  /** Arguments, as a person writes them. */
+  /** Argument syntax for the help. */
   readonly usage: string;
   readonly says: string;
   readonly run: (lab: KubernetesLab, args: readonly string[], platform: Platform) => Promise<string> | string;
@@ -26,19 +26,18 @@ type Command = {
 
 const store = "etcd";
 
-/** What can be asked of a lab that runs. */
 const commands: Readonly<Record<string, Command>> = {
   "power-off": {
     usage: "NODE",
-    says: "the node loses power: everything in it is gone at once, its disk stays",
+    says: "cut the node's power: its processes die, its disk is kept",
     run: async (lab, [node = ""]) => {
       await lab.powerOff(checkNode(lab, node));
-      return `${node} has no power`;
+      return `${node} is powered off`;
     },
   },
   "power-on": {
     usage: "NODE",
-    says: "it boots from its disk",
+    says: "boot the node from its disk",
     run: async (lab, [node = ""]) => {
       await lab.powerOn(checkNode(lab, node));
       return `${node} is ready`;
@@ -46,7 +45,7 @@ const commands: Readonly<Record<string, Command>> = {
   },
   "cut-link": {
     usage: `NODE ${networkNames.join("|")} [OTHER-NODE]`,
-    says: "silence between the node and a network, or one other node in it",
+    says: "drop all traffic between the node and a network, or one other node on it",
     run: (lab, args) => {
       lab.cutLink(...checkLink(lab, args));
       return `cut: ${args.join(" ")}`;
@@ -54,110 +53,110 @@ const commands: Readonly<Record<string, Command>> = {
   },
   "mend-link": {
     usage: "NODE NETWORK [OTHER-NODE]",
-    says: "the same link is whole again",
+    says: "restore a cut link",
     run: (lab, args) => {
       lab.mendLink(...checkLink(lab, args));
-      return `mended: ${args.join(" ")}`;
+      return `restored: ${args.join(" ")}`;
     },
   },
   "frail-disks": {
     usage: "",
-    says: "volumes that are made from now on are on disks that fail when they are told to",
+    says: "enable disk fault injection for new volumes",
     run: (lab) => {
       lab.provideFaultyVolumes();
-      return "disks of new volumes can fail";
+      return "disk fault injection is enabled for new volumes";
     },
   },
   "fail-disk": {
     usage: `NODE ${volumeTroubles.join("|")}`,
-    says: "that is the matter with the node's newest volume; frail-disks has to come first",
+    says: "inject a fault into the node's newest volume; requires frail-disks",
     run: async (lab, [node = "", name]) => {
       const trouble = volumeTroubles.find((known) => known === name);
       if (trouble === undefined) {
         const known = volumeTroubles.join(", ");
-        throw new LabRefusal({ code: "NotUnderstood" }, `there is no trouble ${name ?? ""}: ${known}`);
+        throw new LabRefusal({ code: "NotUnderstood" }, `unknown fault "${name ?? ""}"; use one of: ${known}`);
       }
       await lab.provideFaultyVolumes().begin(checkNode(lab, node), trouble);
-      return `a disk of ${node}: ${trouble}`;
+      return `disk fault on ${node}: ${trouble}`;
     },
   },
   "mend-disk": {
     usage: "NODE",
-    says: "they work as they did",
+    says: "clear the node's disk faults",
     run: async (lab, [node = ""]) => {
       await lab.provideFaultyVolumes().mend(checkNode(lab, node));
-      return `the disks of ${node} work`;
+      return `the disks of ${node} are repaired`;
     },
   },
   "stop-api-server": {
     usage: "",
-    says: "the API server crashes and is not started again",
+    says: "kill the API server and keep it stopped",
     run: async (lab) => {
       await lab.stopApiServer();
-      return "there is no API server";
+      return "the API server is stopped";
     },
   },
   "start-api-server": {
     usage: "",
-    says: "it is",
+    says: "start the API server again",
     run: async (lab) => {
       await lab.startApiServer();
-      return "the API server serves";
+      return "the API server is ready";
     },
   },
   "api-outage": {
     usage: "SECONDS",
-    says: "both, so long after each other",
+    says: "stop the API server for this many seconds",
     run: async (lab, [seconds = ""]) => {
       if (!(Number(seconds) > 0)) {
-        throw new LabRefusal({ code: "NotUnderstood" }, `an outage lasts a number of seconds, not "${seconds}"`);
+        throw new LabRefusal({ code: "NotUnderstood" }, `SECONDS must be a positive number, not "${seconds}"`);
       }
       await lab.stopApiServer();
       await sleep(1000 * Number(seconds));
       await lab.startApiServer();
-      return `the API server was away for ${seconds} s`;
+      return `the API server was down for ${seconds} s`;
     },
   },
   "stop-kubelet": {
     usage: "NODE",
-    says: "the node's kubelet is killed and not started again; its pods go on",
+    says: "kill the node's kubelet and keep it stopped; its pods keep running",
     run: async (lab, [node = ""]) => {
       await lab.stopKubelet(checkNode(lab, node));
-      return `${node} has no kubelet`;
+      return `the kubelet of ${node} is stopped`;
     },
   },
   "start-kubelet": {
     usage: "NODE",
-    says: "it is",
+    says: "start the node's kubelet again",
     run: async (lab, [node = ""]) => {
       await lab.startKubelet(checkNode(lab, node));
-      return `${node} has its kubelet`;
+      return `the kubelet of ${node} is starting`;
     },
   },
   import: {
     usage: "ARCHIVE",
-    says: "every node gets the images of a docker-archive",
+    says: "import a docker-archive on every running node",
     run: async (lab, [archive = ""]) => {
       await Promise.all(
         lab.nodeNames.filter((node) => lab.isPoweredOn(node)).map((node) => lab.importImage(node, archive)),
       );
-      return `every node has ${archive}`;
+      return `imported ${archive}`;
     },
   },
   exec: {
     usage: "NODE COMMAND...",
-    says: "runs a command on the node, as its root",
+    says: "run a command on the node as root",
     run: (lab, [node = "", ...command]) => lab.nodeExec(checkNode(lab, node), command),
   },
   console: {
     usage: "NODE",
-    says: "installs the chart's console, and prints its address at that node",
+    says: "install the chart's console and print its URL on that node",
     run: async (lab, [node = ""], platform) =>
       (await installConsole(platform, { store, entrance: checkNode(lab, node), say: () => undefined })).address,
   },
   facts: {
     usage: "",
-    says: "for programs: the kubeconfig, the nodes and the client's network namespace, as JSON",
+    says: "print the kubeconfig, the nodes and the client's network namespace as JSON",
     run: (lab) => {
       const { kubeconfigPath, nodeNames } = lab;
       const authorityPath = lab.plane.authority.certPath;
@@ -170,12 +169,12 @@ const commands: Readonly<Record<string, Command>> = {
       return JSON.stringify(facts);
     },
   },
-  help: { usage: "", says: "this", run: (lab) => describeLab(lab) },
+  help: { usage: "", says: "show this help", run: (lab) => describeLab(lab) },
 };
 
 function checkNode(lab: KubernetesLab, node: string): string {
   if (!lab.nodeNames.includes(node)) {
-    throw new LabRefusal({ code: "NotUnderstood" }, `there is no node ${node}: ${lab.nodeNames.join(", ")}`);
+    throw new LabRefusal({ code: "NotUnderstood" }, `unknown node "${node}"; use one of: ${lab.nodeNames.join(", ")}`);
   }
   return node;
 }
@@ -183,7 +182,10 @@ function checkNode(lab: KubernetesLab, node: string): string {
 function checkLink(lab: KubernetesLab, [node = "", name, peer]: readonly string[]): [string, NetworkName, string?] {
   const network = networkNames.find((known) => known === name);
   if (network === undefined) {
-    throw new LabRefusal({ code: "NotUnderstood" }, `there is no network ${name ?? ""}: ${networkNames.join(", ")}`);
+    throw new LabRefusal(
+      { code: "NotUnderstood" },
+      `unknown network "${name ?? ""}"; use one of: ${networkNames.join(", ")}`,
+    );
   }
   return peer === undefined ? [checkNode(lab, node), network] : [checkNode(lab, node), network, checkNode(lab, peer)];
 }
@@ -194,21 +196,21 @@ function describeLab(lab: KubernetesLab): string {
   const path = (name: string): string => relative(checkout, inDirectory(name));
   const client = `ip netns exec ${lab.network.clientNamespace}`;
   return [
-    "The lab runs, with Twinrun on it. In this directory:",
+    "The lab is running with Twinrun installed. In this directory, try:",
     "",
     `  ${`. ${path("env")}`.padEnd(30)} # kubectl, kubectl twinrun and helm for this lab`,
     `  kubectl apply --filename ${path("guest.yaml")}`,
     `  kubectl wait --namespace ${tenantNamespace} protectedvm/${guest.name} --for condition=Ready --timeout 5m`,
     "  kubectl twinrun status --all-namespaces",
-    `  ${client} psql --host ${guest.address} --username lab lab    # half a minute later its PostgreSQL answers`,
+    `  ${client} psql --host ${guest.address} --username lab lab    # PostgreSQL is ready about 30 s later`,
     "",
     `  make lab-power-off NODE=${node}            make lab-power-on NODE=${node}`,
-    `  make lab-cut-link NODE=${node} NETWORK=replication PEER=${other}     make lab-restore-link, with the same`,
+    `  make lab-cut-link NODE=${node} NETWORK=replication PEER=${other}     make lab-restore-link, same arguments`,
     "  make lab-api-outage SECONDS=60",
     "  make lab-down",
     "",
-    `KUBECONFIG is ${lab.kubeconfigPath}. A program on a computer in the guests' network (10.77.0.0/24): ${client} COMMAND`,
-    `More, each by: ${script} COMMAND`,
+    `KUBECONFIG is ${lab.kubeconfigPath}. To run a client on the VM network (10.77.0.0/24): ${client} COMMAND`,
+    `More commands: ${script} COMMAND`,
     "",
     ...Object.entries(commands).map(([name, { usage, says }]) => `  ${`${name} ${usage}`.padEnd(60)} ${says}`),
   ].join("\n");
@@ -221,7 +223,7 @@ const guest: ManifestWish = {
   placement: { nodes: ["node-a", "node-b"] },
 };
 
-/** What a person needs beside the lab: an environment for the shell, a guest that works here. */
+/** Writes the shell environment and a sample VM manifest. */
 function writeConveniences(lab: KubernetesLab): void {
   const programs = inDirectory("bin");
   rmSync(programs, { recursive: true, force: true });
@@ -234,7 +236,7 @@ function writeConveniences(lab: KubernetesLab): void {
   writeFileSync(inDirectory("guest.yaml"), stringify(buildProtectedGuest(guest)));
 }
 
-/** Runs until it is told to go down. Its parent is told how the start goes, and does not wait for anything after it. */
+/** Runs the lab until `down`. Reports startup progress to the parent, then detaches. */
 async function serve(): Promise<void> {
   const say = (line: string): void => {
     if (process.connected) {
@@ -263,7 +265,7 @@ async function serve(): Promise<void> {
     process.stderr.write(`${cause.stack ?? cause.message}\n`);
     end(1);
   });
-  // Whoever wanted it was ended before it was there.
+  // The parent exited during startup.
   const abandon = (): void => {
     end(1);
   };
@@ -281,9 +283,9 @@ async function serve(): Promise<void> {
   process.disconnect();
 }
 
-/** One command a connection: a line of JSON there, and one back. */
+/** Serves one command per connection, as a JSON request and response. */
 async function answer(platform: Platform, socket: Socket, end: (status: number) => void): Promise<void> {
-  socket.on("error", () => undefined); // Who asked did not wait.
+  socket.on("error", () => undefined); // The client disconnected early.
   const [name = "", ...args] = JSON.parse(await readLine(socket)) as string[];
   if (name === "down") {
     await platform.stop();
@@ -298,7 +300,7 @@ async function answer(platform: Platform, socket: Socket, end: (status: number) 
 async function run(platform: Platform, name: string, args: readonly string[]): Promise<LabAnswer> {
   const command = commands[name];
   if (command === undefined) {
-    return { tag: "failed", message: `there is no command ${name}: ${Object.keys(commands).join(", ")}` };
+    return { tag: "failed", message: `unknown command "${name}"; use one of: ${Object.keys(commands).join(", ")}` };
   }
   try {
     return { tag: "done", text: await command.run(platform.lab, args, platform) };

@@ -22,7 +22,7 @@ if (remedy !== undefined) {
 }
 const describeLab = remedy === undefined ? describe : describe.skip;
 
-/** Everything of the labs of a process: what they have in file systems, networks and processes. */
+/** Lists the files, networks and processes that belong to a process's labs. */
 function listTraces(pid: number): string[] {
   const id = `tr${pid.toString(36)}-`;
   const listIn = (directory: string): string[] =>
@@ -35,12 +35,12 @@ function listTraces(pid: number): string[] {
   return [...places.filter((path) => path.includes(id)), ...processes];
 }
 
-/** The control groups of a node's process, the directory of a control plane's. */
+/** Identifies a process's lab: by cgroup for a node, by working directory for a control plane. */
 function readOwner(path: string): string {
   try {
     return `${readFileSync(`${path}/cgroup`, "utf8")} ${readlinkSync(`${path}/cwd`)}`;
   } catch {
-    return ""; // It ended while we looked.
+    return ""; // The process exited during the scan.
   }
 }
 
@@ -115,7 +115,7 @@ const claim = {
   },
 };
 
-/** Writes down each of its starts, as the user that KubeVirt has for guests. */
+/** Records each of its starts, running as KubeVirt's QEMU user. */
 const writer = {
   metadata: { name: "writer", labels: { app: "writer" } },
   spec: {
@@ -193,7 +193,7 @@ describeLab("three nodes", () => {
   const askInPod = askService.replaceAll(busybox, "busybox");
   const parse = (text: string): string[] => text.split("\n").filter(Boolean);
 
-  test("run pods, which say what a node has and where it is", async () => {
+  test("run pods, and report their resources and addresses", async () => {
     const pods = await listPods("agent");
     expect(pods.map(({ spec }) => spec.nodeName).sort()).toEqual(names);
     for (const { spec, status } of pods) {
@@ -215,14 +215,14 @@ describeLab("three nodes", () => {
       const pods = (await listPods("web")).map(({ metadata }) => metadata.name);
       for (const node of names) {
         const seen = new Set<string>();
-        // A node's proxy hears a moment later that a pod is Ready.
+        // kube-proxy learns with a short delay that a pod is Ready.
         while (seen.size < pods.length) {
           parse(await lab.nodeExec(node, ["sh", "-c", askService])).forEach((name) => seen.add(name));
         }
         expect([...seen].sort()).toEqual([...pods].sort());
       }
       for (const pod of [...pods, "writer"]) {
-        // A pod that reaches itself, or one beside it, gets an answer as well.
+        // Hairpin and same-node traffic must work too.
         const answers = parse(execInPod(pod, askInPod));
         expect(answers).toHaveLength(8);
         expect(pods).toEqual(expect.arrayContaining(answers));
@@ -233,7 +233,7 @@ describeLab("three nodes", () => {
   );
 
   test(
-    "show a pod that may see them their own processes and no others, and let it read memory of other pods",
+    "show a hostPID pod only their own processes, and let it read the memory of other pods",
     async () => {
       const pods = await listPods("agent");
       const pod = present(
@@ -277,7 +277,7 @@ describeLab("three nodes", () => {
       const [a, b, c] = ["node-a", "node-b", "node-c"].map((name) => lab.node(name).place.address);
       const { planeAddress } = lab.network;
       const [a2, b2, c2] = ["node-a", "node-b", "node-c"].map((name) => lab.node(name).place.replicationAddress);
-      /** Whom of these a node reaches. */
+      /** Checks which of the targets a node reaches. */
       const reach = async (node: string, addresses: readonly (string | undefined)[]): Promise<boolean[]> =>
         Promise.all(addresses.map((address) => canPing(node, present(address, "address"))));
       lab.cutLink("node-a", "management", "node-b");
@@ -294,7 +294,7 @@ describeLab("three nodes", () => {
   );
 
   test(
-    "go on with their pods while kubelet or API server are away",
+    "keep their pods running while the kubelet or API server is down",
     async () => {
       const read = async (): Promise<unknown> =>
         (await listPods("web")).map(({ metadata, status }) => ({
@@ -366,7 +366,7 @@ describeLab("three nodes", () => {
 
 describeLab("a lab whose process is killed", () => {
   test(
-    "loses its programs at once, and everything else when the next one starts",
+    "loses its processes at once, and everything else when the next one starts",
     async () => {
       const script = `
         const { startLab } = await import("${new URL("lab.ts", import.meta.url).pathname}");

@@ -1,9 +1,9 @@
 /**
- * A real Kubernetes on this machine: a control plane and nodes (three, if nobody says otherwise) on the networks of network.ts,
- * a storage class whose volumes are directories on the nodes, and all ways in which hardware fails.
+ * Local Kubernetes cluster: a real control plane and nodes (three by default) on the networks of network.ts, a storage
+ * class backed by node directories, and hardware fault injection.
  *
- * Nothing stays behind. A lab ends with `stop`; one whose process was killed with -9 loses its programs at once, as each asks
- * the kernel to be killed with its parent, and its files when the next lab starts or by `node test/lab/hosts.ts clean`.
+ * `stop` removes everything. After kill -9 the lab's processes die with their parent, and its files are removed by the
+ * next lab or by `node test/lab/hosts.ts clean`.
  */
 import { type ChildProcess } from "node:child_process";
 import { mkdirSync } from "node:fs";
@@ -24,7 +24,7 @@ export type KubernetesLabOptions = {
   readonly nodes?: readonly string[];
   /** docker-archives that every node gets. */
   readonly images?: readonly string[];
-  /** Where disks of nodes are, several GiB. */
+  /** Directory for the nodes' disks (several GiB). */
   readonly diskBase?: string;
   readonly hasMutatingPolicies?: boolean | undefined;
   readonly say?: (line: string) => void;
@@ -43,7 +43,7 @@ export async function startLab(options: KubernetesLabOptions = {}): Promise<Kube
   const record = writeLabRecord(id, { namespaces, directories: [directory] });
   mkdirSync(directory, { mode: 0o700 });
   const imageStore = provideImageStore(images, say);
-  // Whoever boots a node gets to know.
+  // The error surfaces when a node boots.
   imageStore.catch(() => undefined);
   let lab: KubernetesLab | undefined;
   try {
@@ -54,7 +54,7 @@ export async function startLab(options: KubernetesLabOptions = {}): Promise<Kube
       with: ["kube-controller-manager", "kube-scheduler"],
       hasMutatingPolicies: options.hasMutatingPolicies,
     });
-    say("the control plane serves");
+    say("the control plane is ready");
     lab = new KubernetesLab({ record, directory, network, plane, nodes, imageStore });
     await lab.boot(say);
     return lab;
@@ -73,7 +73,7 @@ type Parts = {
   readonly imageStore: Promise<string>;
 };
 
-/** Made by {@link startLab}. */
+/** Created by {@link startLab}. */
 export class KubernetesLab {
   readonly plane: ControlPlane;
   readonly network: LabNetwork;
@@ -110,7 +110,7 @@ export class KubernetesLab {
     return present(this.#nodes.get(name), `there is a node ${name}`);
   }
 
-  /** Used while the lab is being made: everything at once, for most of it is waiting. */
+  /** Boots all nodes in parallel during startup. */
   async boot(say: (line: string) => void): Promise<void> {
     await this.#storage.start();
     await Promise.all(
@@ -128,7 +128,7 @@ export class KubernetesLab {
     return this.node(name).initPid !== undefined;
   }
 
-  /** Takes the power from a node: silence first, then everything in it is gone. Its disk stays as it is. */
+  /** Takes the node's links down, then kills its processes. Its disk is preserved. */
   async powerOff(name: string): Promise<void> {
     if (!this.isPoweredOn(name)) {
       return;
@@ -137,10 +137,7 @@ export class KubernetesLab {
     await this.node(name).kill();
   }
 
-  /**
-   * Resolves when the node is Ready; its pods are then still to be started. Its links are whole again, but for what was cut
-   * between it and another node.
-   */
+  /** Resolves when the node is Ready, before its pods have started. Restores its links, except for node-to-node cuts. */
   async powerOn(name: string): Promise<void> {
     if (this.isPoweredOn(name)) {
       return;
@@ -152,7 +149,7 @@ export class KubernetesLab {
     await this.#finish(this.node(name), bootedAt);
   }
 
-  /** Silence between a node and a network; with a `peer` only between these two. Nobody sees a carrier go. */
+  /** Drops traffic between a node and a network, or only `peer`, without carrier loss. */
   cutLink(node: string, network: NetworkName, peer?: string): void {
     this.network.cutLink(node, network, peer);
   }
@@ -161,7 +158,7 @@ export class KubernetesLab {
     this.network.mendLink(node, network, peer);
   }
 
-  /** The cable of a node in a network is pulled out, and the node sees its carrier go; or it is put back. */
+  /** Unplugs the node's cable, so that it sees the carrier loss. */
   pullCable(node: string, network: NetworkName): void {
     this.network.setCarriers(node, [network], "down");
   }
@@ -170,7 +167,7 @@ export class KubernetesLab {
     this.network.setCarriers(node, [network], "up");
   }
 
-  /** Volumes that are made from now on fail when they are told to. */
+  /** Enables fault injection for new volumes. */
   provideFaultyVolumes(): FaultyVolumes {
     this.#storage.faulty ??= new FaultyVolumes((name) => this.node(name));
     return this.#storage.faulty;
@@ -195,8 +192,9 @@ export class KubernetesLab {
   }
 
   /**
-   * Resolves when it serves. After a minute without it that takes as long again: Kubernetes' own programs have by then come to
-   * look for it every thirty seconds or so. Until they do, controllers see no changes, and nodes are taken for lost.
+   * Resolves when the API server is ready. After a minute's outage the cluster needs as long again to recover, because
+   * its components have backed off to about thirty seconds. Until then controllers see no changes and nodes count as
+   * lost.
    */
   startApiServer(): Promise<void> {
     this.plane.start("kube-apiserver");
@@ -211,7 +209,7 @@ export class KubernetesLab {
     return this.node(node).startProgram("kubelet");
   }
 
-  /** Runs a command on a node, as its root in all its namespaces; its standard output, or a failure with what it said. */
+  /** Runs a command as root in a node's namespaces. Returns stdout, or throws with stderr. */
   nodeExec(node: string, command: readonly string[]): Promise<string> {
     return this.node(node).execute(command);
   }
@@ -220,7 +218,7 @@ export class KubernetesLab {
     await this.node(node).importImage(archive);
   }
 
-  /** A program on the client ({@link LabClient}). */
+  /** Starts a process on the client ({@link LabClient}). */
   spawn(host: "c", command: readonly string[], options?: SpawnOptions): ChildProcess {
     return this.#client.spawn(host, command, options);
   }
@@ -229,7 +227,7 @@ export class KubernetesLab {
     return this.#client.execute(host, command);
   }
 
-  /** Idempotent: whoever calls waits for the same end. */
+  /** Idempotent: all callers await the same teardown. */
   stop(): Promise<void> {
     this.#end ??= this.#destroy();
     return this.#end;
@@ -245,7 +243,7 @@ export class KubernetesLab {
     await removeLeftovers(this.#record);
   }
 
-  /** Waits until it is Ready, and says on its behalf what a kubelet does not find out. */
+  /** Waits until the node is Ready, then sets the links and storage capacity that its kubelet cannot detect. */
   async #finish(node: LabNode, bootedAt: Date): Promise<void> {
     await node.waitUntilReady(bootedAt);
     const { address, replicationAddress } = node.place;

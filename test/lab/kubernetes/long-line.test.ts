@@ -1,4 +1,4 @@
-/** A far node: everything it says and hears takes its time, also after it was off, and cuts hold for it as for any other. */
+/** Tests a remote node: its traffic is delayed, also after a power cycle, and link cuts apply to it as usual. */
 import { spawnSync } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
@@ -23,7 +23,7 @@ afterAll(async () => {
   await removeLeftovers(record);
 });
 
-/** Of a refused connection, the quickest of five, in milliseconds; undefined when nobody answers. */
+/** Returns the fastest of five refused connections in milliseconds, or undefined if the target is unreachable. */
 function measure(to: string): number | undefined {
   const program = `
     const { connect } = await import("node:net");
@@ -43,7 +43,7 @@ function measure(to: string): number | undefined {
   return Number.isFinite(Number(stdout)) ? Number(stdout) : undefined;
 }
 
-test("a node becomes far, farther, and near again, in both networks of replication", async () => {
+test("a node's latency can be added, raised and removed on both replication networks", async () => {
   const { address, replicationAddress } = network.placeOf("far");
   for (const distanceMs of [20, 40]) {
     await network.setDistance("far", distanceMs);
@@ -52,13 +52,13 @@ test("a node becomes far, farther, and near again, in both networks of replicati
     }
   }
   await network.setDistance("far", 0);
-  // A busy machine delays some measurements. If the distance had stayed, the test would time out.
+  // A busy machine delays some measurements. If the latency had stayed, the test would time out.
   while ((measure(address) ?? Infinity) >= 40) {
     await sleep(100);
   }
 }, 120_000);
 
-test("cut from a peer it is silent, and off and on again it is as far as before", async () => {
+test("a remote node can be cut from a peer, and keeps its latency across a power cycle", async () => {
   const { address, replicationAddress, namespace } = network.placeOf("far");
   await network.setDistance("far", 20);
   network.cutLink("near", "management", "far");

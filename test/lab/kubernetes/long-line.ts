@@ -1,4 +1,4 @@
-/** A node's port behind a wire of some length (slow-wire.ts): what the switch has of the port is then the wire's near end. */
+/** Delayed link: inserts the relay of slow-wire.ts between a node and the switch. Its near end replaces the node's port. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ export class LongLine {
     this.#wire = wire;
   }
 
-  /** `port` is the bridge port of that name, `bridge` the one it belongs to. Frames on their way are lost. */
+  /** Inserts the relay at `port` of `bridge`. Frames in flight are lost. */
   static async open(namespace: string, port: string, bridge: string): Promise<LongLine> {
     const { far, yard } = namesOf(port);
     runBatch(namespace, [
@@ -23,7 +23,7 @@ export class LongLine {
       `link set ${farPortOf(port)} master ${yard}`,
       `link set ${farPortOf(port)} up`,
     ]);
-    // A wire is never late because somebody computes; it needs little itself.
+    // CPU load must not add latency, and the relay needs little CPU itself.
     const onTime = ["chrt", "--other", "0", "nice", "--adjustment=-20"];
     const program = [process.execPath, join(import.meta.dirname, "slow-wire.ts"), port, far];
     const wire = spawn("ip", ["netns", "exec", namespace, ...onTime, ...program], {
@@ -39,7 +39,7 @@ export class LongLine {
     return new LongLine(wire);
   }
 
-  /** Of one direction. */
+  /** Sets the one-way delay. */
   setDelay(ms: number): void {
     this.#wire.send(ms);
   }
@@ -49,7 +49,7 @@ export class LongLine {
   }
 }
 
-/** What the node's own end is called, once its port is the wire. */
+/** Name of the node's veth once the relay has taken its port name. */
 export const farPortOf = (port: string): string => `${port}-f`;
 
 const namesOf = (port: string): { readonly far: string; readonly yard: string } => ({
@@ -57,5 +57,5 @@ const namesOf = (port: string): { readonly far: string; readonly yard: string } 
   yard: yardOf(port),
 });
 
-/** The bridge between the wire and the node. */
+/** The bridge between the relay and the node. */
 export const yardOf = (port: string): string => `${port}-y`;

@@ -3,7 +3,7 @@
  *
  * A pod with the annotation k8s.v1.cni.cncf.io/networks gets an interface for each NetworkAttachmentDefinition that it names, from
  * the real plugin that the definition names, and the annotation k8s.v1.cni.cncf.io/network-status. As with Multus, the pod does not
- * start while a definition is missing. The IPAM `whereabouts` is played by host-local in a directory that all nodes share.
+ * start while a definition is missing. The IPAM `whereabouts` is simulated by host-local in a directory that all nodes share.
  *
  * A requested `mac` and `ips` go to the plugin. With `namespaceIsolation` in Multus's ConfigMap, a pod may use only the
  * definitions of its own namespace and of `default`.
@@ -19,7 +19,7 @@ type Result = {
   readonly interfaces?: readonly { readonly name: string; readonly mac?: string; readonly sandbox?: string }[];
   readonly ips?: readonly { readonly address: string }[];
 };
-/** What containerd gives on the standard input. */
+/** CNI configuration that containerd passes on stdin. */
 type Call = {
   readonly name: string;
   readonly server: string;
@@ -43,7 +43,7 @@ type Config = { readonly type: string; readonly name?: string; readonly ipam?: I
 type Delegate = { readonly device: string; readonly config: Config; readonly args: string };
 
 const ownDirectory = "/var/lib/lab";
-/** On the node's disk, so that addresses are given back also after a power loss. */
+/** On the node's disk, so that addresses are released even after a power loss. */
 const delegatesDirectory = "/var/lib/cni/multus";
 const delegatesPath = `${delegatesDirectory}/${process.env["CNI_CONTAINERID"] ?? ""}`;
 const apiMsMax = 30_000;
@@ -130,7 +130,7 @@ async function readConfig(call: Call, namespace: string, name: string): Promise<
   return { ...config, ipam };
 }
 
-/** The plugin gets the command that this one got. Returns what it printed. */
+/** Runs the plugin with the same CNI command and returns its output. */
 function runDelegate({ device, config, args }: Delegate): string {
   const { status, stdout, error } = spawnSync(`${process.env["CNI_PATH"] ?? ""}/${config.type}`, {
     input: JSON.stringify(config),

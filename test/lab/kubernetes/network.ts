@@ -1,15 +1,15 @@
 /**
- * The networks of a lab of Kubernetes nodes. As those of the hosts in test/lab/hosts.ts, each is a bridge in a switch namespace,
- * so that cutting one is silent: nobody sees a carrier go.
+ * Networks of the Kubernetes lab. As in test/lab/hosts.ts, each is a bridge in a switch namespace, so that a cut causes
+ * no carrier loss.
  *
- *   management    10.78.N.0/24   this machine .1, the control plane .2, nodes from .11 on; the first link of replication as well
- *   replication   10.76.1.0/24   nodes from .11 on: the second link of replication
- *   lan           10.77.0.0/24   the client .1, guests, pods from .200 on; nodes have no address in it, only a bridge `lan`
+ *   management    10.78.N.0/24   this host .1, the control plane .2, nodes from .11; also the first replication link
+ *   replication   10.76.1.0/24   nodes from .11; the second replication link
+ *   lan           10.77.0.0/24   the client .1, guests, pods from .200; nodes have only a bridge `lan`, with no address
  *
- * A node may be far away: then its ports of management and replication are behind wires that take their time (long-line.ts).
+ * A remote node's management and replication ports are behind delayed links (delayed-link.ts).
  *
- * N is free on this machine: the name of the interface by which the machine reaches the lab is taken by whoever makes it first.
- * Pods of the node with number K have 10.79.K.0/24, and everybody has routes to them; addresses of services are kube-proxy's.
+ * A lab reserves N by creating the host interface with that number. Pods of node K have 10.79.K.0/24, routed throughout
+ * the lab. kube-proxy serves the Service addresses.
  */
 import { spawnSync } from "node:child_process";
 import { farPortOf, LongLine, yardOf } from "./long-line.ts";
@@ -35,7 +35,7 @@ export const lanIpam = {
 
 const deviceName: Readonly<Record<NetworkName, string>> = { management: "mgmt", replication: "repl", lan: "lan" };
 const firstNodeNumber = 11;
-/** Computers that are no nodes, on the management network from .101 on. */
+/** Hosts outside the cluster, on the management network from .101. */
 const computerNames = ["third-1", "third-2"] as const;
 export type ComputerName = (typeof computerNames)[number];
 const firstComputerNumber = 101;
@@ -45,7 +45,7 @@ export type NodePlace = {
   readonly namespace: string;
   readonly address: string;
   readonly podRange: string;
-  /** Where its second link of replication is; the first one is at `address`. */
+  /** Address of the second replication link; the first uses `address`. */
   readonly replicationAddress: string;
 };
 
@@ -63,12 +63,12 @@ export class LabNetwork {
     this.#subnet = subnet;
   }
 
-  /** Names of all namespaces that {@link create} and {@link addNode} make: for the record of what is to be removed. */
+  /** Lists all namespaces that {@link create} and {@link addNode} create, for the cleanup record. */
   static listNamespaces(id: string, nodes: readonly string[]): string[] {
     return ["switch", "plane", "client", ...computerNames, ...nodes].map((name) => `${id}-${name}`);
   }
 
-  /** Everything but the nodes. */
+  /** Creates everything except the nodes. */
   static create(id: string, nodes: readonly string[]): LabNetwork {
     const switchName = `${id}-switch`;
     for (const name of ["switch", "plane", "client"]) {
@@ -92,7 +92,7 @@ export class LabNetwork {
     return network;
   }
 
-  /** Of who is no node: to every node's pods. */
+  /** Routes to all pods, for hosts that are not nodes. */
   get #podRoutes(): readonly string[] {
     return this.#nodes.map((node) => `route add ${this.placeOf(node).podRange} via ${this.placeOf(node).address}`);
   }
@@ -105,12 +105,12 @@ export class LabNetwork {
     return `${this.#subnet}.2`;
   }
 
-  /** This machine's in the network of nodes: whoever is to be reached by the API server may listen there. */
+  /** This host's management address, which the API server can reach. */
   get machineAddress(): string {
     return `${this.#subnet}.1`;
   }
 
-  /** Where clients of guests run: a computer that is in the network `lan` and in no other. */
+  /** Namespace of the client host, attached only to `lan`. */
   get clientNamespace(): string {
     return `${this.#id}-client`;
   }
@@ -126,7 +126,7 @@ export class LabNetwork {
     };
   }
 
-  /** One more computer on the management network, without anything of Kubernetes. */
+  /** Adds a host without Kubernetes to the management network. */
   addComputer(name: ComputerName): { readonly namespace: string; readonly address: string } {
     const namespace = `${this.#id}-${name}`;
     const address = `${this.#subnet}.${firstComputerNumber + computerNames.indexOf(name)}`;
@@ -138,7 +138,7 @@ export class LabNetwork {
     return { namespace, address };
   }
 
-  /** How long it takes from the node to everybody else and back, in both networks of replication; also if it boots again. */
+  /** Sets the node's round-trip time on both replication networks. It survives reboots. */
   async setDistance(node: string, roundTripMs: number): Promise<void> {
     for (const network of longNetworks) {
       const port = portOf(node, network);
@@ -154,10 +154,10 @@ export class LabNetwork {
     });
   }
 
-  /** The node's namespace with its links, for it to boot in. */
+  /** Creates the node's namespace and links before it boots. */
   addNode(node: string): void {
     const place = this.placeOf(node);
-    // The other ends of a namespace that is gone go with it, but not at once.
+    // The veth peers of a deleted namespace disappear asynchronously.
     for (const name of networkNames) {
       spawnSync("ip", ["-netns", `${this.#id}-switch`, "link", "delete", this.#findEnd(node, name).port]);
     }
@@ -171,7 +171,7 @@ export class LabNetwork {
     runBatch(place.namespace, [
       `address add ${place.address}/24 dev mgmt`,
       `address add ${place.replicationAddress}/24 dev repl`,
-      // A program must have a route before kube-proxy can send its packets elsewhere.
+      // Service addresses need a route before kube-proxy can translate them.
       `route add ${serviceRange} dev mgmt`,
       ...this.#nodes
         .filter((other) => other !== node)
@@ -189,7 +189,7 @@ export class LabNetwork {
     runCommand(["ip", "netns", "exec", this.placeOf(node).namespace, "nft", "-f", "-"], table);
   }
 
-  /** Whether the cables of the node are plugged in, as both of their ends see it. */
+  /** Plugs or unplugs the node's cables, which both ends detect. */
   setCarriers(node: string, names: readonly NetworkName[], state: "up" | "down"): void {
     runBatch(
       `${this.#id}-switch`,
@@ -197,12 +197,12 @@ export class LabNetwork {
     );
   }
 
-  /** As when the node loses power: silence, and switches see the carrier of its ports go. */
+  /** Takes all of the node's links down, as a power loss does. */
   dropCarrier(node: string): void {
     this.setCarriers(node, networkNames, "down");
   }
 
-  /** Silence between the node and a network, or the other node in it only. */
+  /** Drops traffic between the node and a network, or only `peer`. */
   cutLink(node: string, network: NetworkName, peer?: string): void {
     if (peer === undefined) {
       this.#setPort(node, network, "0");
@@ -226,14 +226,14 @@ export class LabNetwork {
     runCommand(["bridge", "-netns", `${this.#id}-switch`, "link", "set", "dev", port, "state", state]);
   }
 
-  /** By names of ports: it also holds for a node that is powered on later. */
+  /** Matches by port name, so a cut also applies to a node that is powered on later. */
   #writePairs(): void {
     const elements = [...this.#cutPairs].map((pair) => `add element bridge lab cut { ${pair} }`);
     const rules = ["flush set bridge lab cut", ...elements].join("\n");
     runCommand(["ip", "netns", "exec", `${this.#id}-switch`, "nft", "-f", "-"], `${rules}\n`);
   }
 
-  /** Where the node's cable ends: in the network, or at the far end of a wire to it. */
+  /** Finds the switch end of a host's veth: on the network's bridge, or behind a delayed link. */
   #findEnd(who: string, network: NetworkName): { readonly port: string; readonly bridge: string } {
     const port = portOf(who, network);
     return this.#longLines.has(port)
@@ -253,7 +253,7 @@ export class LabNetwork {
     const number = this.#nodes.indexOf(who) + firstNodeNumber;
     const mac = `02:78:00:00:0${networkNames.indexOf(network)}:${number.toString(16).padStart(2, "0")}`;
     runBatch(namespace, [
-      // A card keeps its address when its node is off: with another one its peers would talk to the old for half a minute.
+      // Keep the MAC across power cycles, or peers would use a stale ARP entry for half a minute.
       ...(this.#nodes.includes(who) ? [`link set ${device} address ${mac}`] : []),
       `link set ${device} up`,
     ]);
@@ -262,7 +262,7 @@ export class LabNetwork {
 
 const portOf = (who: string, network: NetworkName): string => `${who}-${deviceName[network]}`;
 
-/** For either direction. */
+/** Encodes both directions. */
 function encodePair(node: string, network: NetworkName, peer: string): string {
   const [one = "", other = ""] = [node, peer].sort().map((name) => portOf(name, network));
   return `"${one}" . "${other}", "${other}" . "${one}"`;
@@ -277,7 +277,7 @@ const pairRules = `table bridge lab {
 }
 `;
 
-/** Takes the first subnet that no other lab has; its first three numbers. */
+/** Reserves the first free subnet and returns its first three octets. */
 function connectMachine(switchName: string): string {
   for (let number = 1; number < 250; number += 1) {
     const device = `twinrun${number}`;

@@ -5,14 +5,14 @@
 #
 # Root of new mount, PID and UTS namespaces, inside the network namespace of the node. With a PID namespace of its own a node
 # ends as one, and what asks for the host's processes sees the node's; the cgroup keeps kubelets of one machine from
-# taking each other's pods for strangers and deleting them.
+# deleting each other's pods as orphans.
 #
-# This script stays as the node's init: it starts what ends anew unless /run/lab/stopped/NAME exists.
+# This script stays as the node's init: it restarts each daemon that exits, unless /run/lab/stopped/NAME exists.
 set -euo pipefail
 directory=$1 node=$2 cgroup=$3
 
 hostname "$node"
-# The programs may be in a place that the node's own places are about to cover.
+# The node's mounts may hide the directories of the binaries.
 mount -t tmpfs tmpfs /run
 mkdir -p /run/lab/debian /run/lab/programs /run/lab/stopped
 mount --bind "$DEBIAN_ROOT" /run/lab/debian
@@ -29,7 +29,7 @@ mount --bind "$directory/var-lib" /var/lib
 mkdir /run/lab/cni
 ln -s /run/lab/debian/usr/lib/cni/* /var/lib/lab/multus /run/lab/cni
 
-# By its control group it is known which processes are the node's.
+# The cgroup identifies the node's processes.
 join_hierarchies() {
   local controller list
   mount -t tmpfs cgroup /sys/fs/cgroup

@@ -32,9 +32,9 @@ export type NodeOptions = {
   readonly place: NodePlace;
   /** The node's disk. */
   readonly directory: string;
-  /** What it has of images at first, of image-store.ts. */
+  /** Initial containerd store (image-store.ts). */
   readonly imageStore: Promise<string>;
-  /** Names the node's control groups, as no other on this machine. */
+  /** Name of the node's cgroups, unique on this host. */
   readonly id: string;
 };
 
@@ -46,7 +46,7 @@ type Running = { readonly record: LabRecord; readonly init: ChildProcess; readon
 
 export const containerdSocket = "/run/containerd/containerd.sock";
 
-/** It has no power until {@link boot}. Its network is the caller's to make before that, and to remove after {@link kill}. */
+/** A node is off until {@link boot}. The caller creates its network first, and removes it after {@link kill}. */
 export class LabNode {
   readonly #options: NodeOptions;
   readonly #files: Promise<void>;
@@ -55,7 +55,7 @@ export class LabNode {
   constructor(options: NodeOptions) {
     this.#options = options;
     this.#files = writeFiles(options);
-    // Whoever boots it gets to know.
+    // The error surfaces in boot().
     this.#files.catch(() => undefined);
   }
 
@@ -67,19 +67,19 @@ export class LabNode {
     return this.#options.place;
   }
 
-  /** As this machine's processes know the node's first one. */
+  /** Host PID of the node's init process. */
   get initPid(): number | undefined {
     return this.#running?.initPid;
   }
 
-  /** What the node has at `path` in /var/lib or /var/log, for who is on this machine; there too while it has no power. */
+  /** Maps a path in the node's /var/lib or /var/log to the host. Also works while the node is off. */
   diskPath(path: string): string {
     const inside = /^[/]var[/](lib|log)[/](.*)$/.exec(path);
     assert(inside !== null, `${path} is on the node's disk`);
     return join(this.#options.directory, `var-${inside[1] ?? ""}`, inside[2] ?? "");
   }
 
-  /** Gives it power. Resolves as soon as containerd answers. */
+  /** Powers the node on, and resolves when containerd responds. */
   async boot(): Promise<void> {
     const { id, name, place, directory } = this.#options;
     assert(this.#running === undefined, `node ${name} has no power`);
@@ -113,7 +113,7 @@ export class LabNode {
     await this.#waitForSocket();
   }
 
-  /** As if the power went: everything in it dies at once. What it had on its disk stays, its network namespace does not. */
+  /** Simulates a power loss: kills all processes and removes the network namespace. The disk is preserved. */
   async kill(): Promise<void> {
     const running = this.#running;
     this.#running = undefined;
@@ -123,7 +123,7 @@ export class LabNode {
     }
   }
 
-  /** A program inside the node, as its root would start it; in every namespace but those of pods. */
+  /** Starts a process as root in the node's namespaces. */
   spawn(command: readonly string[], stdio: StdioOptions = ["ignore", "pipe", "pipe"]): ChildProcess {
     const initPid = present(this.initPid, `node ${this.name} has power`);
     const path = `/run/lab/programs:/run/lab/debian/usr/bin:/run/lab/debian/usr/sbin:${process.env["PATH"] ?? ""}`;
@@ -139,12 +139,12 @@ export class LabNode {
     );
   }
 
-  /** Runs it to its end; its standard output, or a failure with what it said. */
+  /** Runs a command. Returns stdout, or throws with stderr. */
   execute(command: readonly string[], input: "ignore" | number = "ignore"): Promise<string> {
     return collectOutput(this.spawn(command, [input, "pipe", "pipe"]), command, this.name);
   }
 
-  /** Pods may name what is in it from now on, with imagePullPolicy IfNotPresent or Never. */
+  /** Makes the archive's images available to pods with imagePullPolicy IfNotPresent or Never. */
   async importImage(archive: string): Promise<void> {
     const file = openSync(archive, "r");
     try {
@@ -157,7 +157,7 @@ export class LabNode {
     }
   }
 
-  /** Kills it with -9, and it is not started again. Pods go on. */
+  /** Kills a daemon with -9 and prevents its restart. Pods keep running. */
   async stopProgram(name: KeptProgram): Promise<void> {
     await this.execute(["sh", "-c", `touch /run/lab/stopped/${name} && kill -9 "$(cat /run/lab/${name}.pid)"`]);
   }
@@ -169,7 +169,7 @@ export class LabNode {
   async #waitForInit(init: ChildProcess): Promise<number> {
     for (;;) {
       assertBoots(init, this.name);
-      // Until it is forked the parent still becomes one program after the other.
+      // The parent execs several wrappers before it forks init.
       const pid = init.pid === undefined ? undefined : findChild(init.pid);
       if (pid !== undefined) {
         return pid;
@@ -199,7 +199,7 @@ export class LabNode {
     }
   }
 
-  /** Until the kubelet of this boot says so: what the API server knows of the one before is worth nothing. */
+  /** Waits for a report from this boot's kubelet, ignoring stale status from the previous boot. */
   async waitUntilReady(bootedAt: Date): Promise<void> {
     const startedAtMs = performance.now();
     while (!(await this.#isReady(bootedAt))) {
@@ -240,7 +240,7 @@ export class LabNode {
 
 function assertBoots({ exitCode, signalCode }: ChildProcess, name: string): void {
   if (exitCode !== null || signalCode !== null) {
-    throw new NodeFailure({ code: "NodeNotReady" }, `node ${name} ended with ${signalCode ?? String(exitCode)}`);
+    throw new NodeFailure({ code: "NodeNotReady" }, `node ${name} exited with ${signalCode ?? String(exitCode)}`);
   }
 }
 
@@ -249,11 +249,11 @@ function findChild(pid: number): number | undefined {
     const [child = ""] = readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").split(" ");
     return child === "" ? undefined : Number(child);
   } catch {
-    return undefined; // It ended.
+    return undefined; // The process has exited.
   }
 }
 
-/** With its first process a PID namespace dies; the parent ends when all of it is dead. */
+/** A PID namespace dies with its init, and the parent exits once all its processes are dead. */
 async function killInit({ init, initPid }: Running): Promise<void> {
   if (init.exitCode !== null || init.signalCode !== null) {
     return;
@@ -321,7 +321,7 @@ const kubeletConfig = (id: string): object => ({
   failSwapOn: false,
   // The machine's root device need not be one that the kubelet knows.
   localStorageCapacityIsolation: false,
-  // How full this machine is has nothing to do with the lab.
+  // The host's resource usage must not cause evictions in the lab.
   evictionHard: { "memory.available": "0%", "nodefs.available": "0%", "imagefs.available": "0%" },
   imageGCHighThresholdPercent: 100,
   resolvConf: "/var/lib/lab/resolv.conf",
@@ -342,13 +342,13 @@ const proxyConfig = (name: string): object => ({
   hostnameOverride: name,
   clusterCIDR: podRange,
   clientConnection: { kubeconfig: "/var/lib/lab/proxy-kubeconfig" },
-  // These limits are the machine's.
+  // These limits belong to the host.
   conntrack: { maxPerCore: 0, min: 0, tcpEstablishedTimeout: "0s", tcpCloseWaitTimeout: "0s" },
 });
 
 /**
- * A pair of interfaces for each pod, no bridge: then also what goes from pod to pod of a node by a service's address comes back
- * through the node, which alone knows the way back. The route is for such addresses, which are on no interface.
+ * Uses a veth pair per pod instead of a bridge, so that replies to same-node Service traffic pass through the node's
+ * NAT. The default route covers Service addresses, which are on no interface.
  */
 function networkConfig(place: NodePlace, server: string): object {
   const ipam = {

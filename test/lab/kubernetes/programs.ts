@@ -1,7 +1,4 @@
-/**
- * Where the programs of Kubernetes are on this machine, in the order that the head of build.sh describes. etcd is taken from
- * KUBEBUILDER_ASSETS or the PATH.
- */
+/** Lookup of Kubernetes binaries, in the order documented in build.sh. etcd comes from KUBEBUILDER_ASSETS or the PATH. */
 import { accessSync, constants, existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseEnv } from "node:util";
@@ -26,7 +23,7 @@ export class ProgramsMissing extends Failure<{
 
 export type Programs = ReadonlyMap<ProgramName, string>;
 
-/** Paths of the programs that there are. */
+/** Returns the paths of the binaries that exist. */
 export function findPrograms(names: readonly ProgramName[]): Programs {
   return new Map(
     names.flatMap((name) => {
@@ -36,7 +33,7 @@ export function findPrograms(names: readonly ProgramName[]): Programs {
   );
 }
 
-/** What to do for those of `names` that are not there; undefined when all are. */
+/** Returns installation instructions for missing binaries, or undefined if all exist. */
 export function findRemedy(names: readonly ProgramName[]): string | undefined {
   const found = findPrograms(names);
   const missing = names.filter((name) => !found.has(name));
@@ -45,10 +42,10 @@ export function findRemedy(names: readonly ProgramName[]): string | undefined {
     ...(missing.includes("etcd") ? ["make for-api"] : []),
     ...(toBuild.length > 0 ? [`make lab-binaries PROGRAMS="${toBuild.join(" ")}"`] : []),
   ];
-  return missing.length === 0 ? undefined : `there is no ${missing.join(", no ")}: ${remedies.join(" and ")}`;
+  return missing.length === 0 ? undefined : `missing ${missing.join(", ")}: run ${remedies.join(" and ")}`;
 }
 
-/** Paths of all of `names`, or a failure that says how to get what is missing. */
+/** Returns the paths of all binaries, or throws with installation instructions. */
 export function requirePrograms(names: readonly ProgramName[]): Programs {
   const remedy = findRemedy(names);
   const found = findPrograms(names);
@@ -90,7 +87,7 @@ export function readPin(pin: Pin): string {
   return present(parseEnv(readFileSync(join(import.meta.dirname, "conda-forge.env"), "utf8"))[pin], pin);
 }
 
-/** Half a set would pair an etcd and an API server that nobody has tried together. */
+/** Ignores an incomplete set, which would pair untested versions of etcd and the API server. */
 function listAssets(name: ProgramName): string[] {
   const directory = process.env["KUBEBUILDER_ASSETS"];
   const isSet =
@@ -98,7 +95,7 @@ function listAssets(name: ProgramName): string[] {
   return isSet ? [join(directory, name)] : [];
 }
 
-/** What build.sh unpacked of Debian: containerd, runc, the CNI plugins, busybox; undefined when it did not yet. */
+/** Finds the Debian packages that build.sh unpacks: containerd, runc, the CNI plugins and busybox. */
 export function findDebianRoot(): string | undefined {
   const root = join(cachePath(), "kubernetes/debian");
   return existsSync(root) ? root : undefined;
@@ -107,19 +104,19 @@ export function findDebianRoot(): string | undefined {
 export function requireDebianRoot(): string {
   const root = findDebianRoot();
   if (root === undefined) {
-    const remedy = "there is no containerd: make lab-binaries PROGRAMS=debian";
+    const remedy = "missing containerd: run make lab-binaries PROGRAMS=debian";
     throw new ProgramsMissing({ code: "ProgramsMissing", names: [] }, remedy);
   }
   return root;
 }
 
-/** For programs of {@link requireDebianRoot} that are to find each other. */
+/** Environment with the binaries of {@link requireDebianRoot} on the PATH. */
 export function debianEnvironment(): NodeJS.ProcessEnv {
   const root = requireDebianRoot();
   return { ...process.env, PATH: `${root}/usr/bin:${root}/usr/sbin:${process.env["PATH"] ?? ""}` };
 }
 
-/** Where build.sh puts what it builds. */
+/** Output directory of build.sh. */
 const builtDirectory = (): string => join(cachePath(), "kubernetes", readBuiltVersion());
 
 export function readBuiltVersion(): string {

@@ -1,4 +1,4 @@
-/** Service accounts of a control plane without nodes: their rights, and directories such as a pod has them, with real tokens. */
+/** Service accounts for a control plane without nodes: RBAC permissions, and pod-style directories with real tokens. */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { assert } from "../../../src/lib/assert.ts";
@@ -23,7 +23,7 @@ export async function create(plane: ControlPlane, path: string, body: unknown): 
   return answer.body;
 }
 
-/** An account that may do what the rules say, in the whole cluster. */
+/** Creates a service account with cluster-wide permissions. */
 export async function createAccount(plane: ControlPlane, { namespace, name, rules }: AccountWish): Promise<void> {
   await create(plane, `/api/v1/namespaces/${namespace}/serviceaccounts`, { metadata: { name } });
   const rbac = "/apis/rbac.authorization.k8s.io/v1";
@@ -39,7 +39,7 @@ export async function createAccount(plane: ControlPlane, { namespace, name, rule
 export type TokenWish = {
   readonly namespace: string;
   readonly account: string;
-  /** A pod that the token is bound to; the server notes its node in the token. */
+  /** A pod that the token is bound to; the server records its node in the token. */
   readonly pod?: { readonly name: string; readonly uid: string };
 };
 
@@ -50,7 +50,7 @@ export async function requestToken(plane: ControlPlane, { namespace, account, po
   return (body as { status: { token: string } }).status.token;
 }
 
-/** What a kubelet would mount into the pod. */
+/** Writes the files that a kubelet would mount into the pod. */
 export async function mountToken(plane: ControlPlane, wish: TokenWish, directory: string): Promise<string> {
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   writeFileSync(join(directory, "token"), await requestToken(plane, wish), { mode: 0o600 });
@@ -59,7 +59,7 @@ export async function mountToken(plane: ControlPlane, wish: TokenWish, directory
   return directory;
 }
 
-/** A pod that a node has as far as the API server knows; nothing runs. */
+/** Creates a Pod object bound to a node, without running anything. */
 export async function createPod(
   plane: ControlPlane,
   { namespace, name, account, node }: { namespace: string; name: string; account: string; node: string },
@@ -72,7 +72,7 @@ export async function createPod(
   return { name, uid: (body as { metadata: { uid: string } }).metadata.uid };
 }
 
-/** A kubeconfig that speaks with a mounted token, for a process that is not in a pod. */
+/** A kubeconfig that authenticates with a mounted token, for a process that is not in a pod. */
 export function writeTokenKubeconfig(plane: ControlPlane, mounted: string): string {
   const path = join(mounted, "kubeconfig");
   const content = {

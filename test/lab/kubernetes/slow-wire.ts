@@ -1,9 +1,9 @@
 /**
- * A wire between two networks that takes its time: `node slow-wire.ts NEAR FAR`, with an IPC channel on which the delay of one
- * direction comes in milliseconds. It makes a tap of either name in its network namespace and carries every frame from one to the
- * other, in order. This kernel has no netem, and a process in between is what it takes: a frame costs it some ten microseconds.
+ * Latency relay between two networks: `node slow-wire.ts NEAR FAR`. It receives the one-way delay in milliseconds over
+ * IPC, creates both taps in its network namespace, and forwards frames between them in order. It replaces netem, which
+ * this kernel lacks, at a cost of some ten microseconds per frame.
  *
- * It ends with its parent.
+ * It exits with its parent.
  */
 import { openSync, read, writeSync, constants } from "node:fs";
 import { ioctl } from "../../../src/platform/memory/libc.ts";
@@ -23,14 +23,14 @@ function openTap(name: string): number {
   request.writeUInt16LE(IFF_TAP | IFF_NO_PI, 16);
   // SAFETY: the kernel copies the 40 bytes of the request during the call and keeps none of them.
   if (ioctl(fd, TUNSETIFF, request) !== 0) {
-    throw new Error(`cannot make the tap ${name}`);
+    throw new Error(`cannot create the tap ${name}`);
   }
   return fd;
 }
 
 type Waiting = { readonly dueMs: number; readonly frame: Buffer };
 
-/** One direction. */
+/** Forwards frames in one direction. */
 function carry(from: number, to: number): void {
   const queue: Waiting[] = [];
   const buffer = Buffer.alloc(FRAME_BYTES);
@@ -64,7 +64,7 @@ function carry(from: number, to: number): void {
   take();
 }
 
-/** A wire whose end is down loses what it carries. */
+/** Drops the frame if the destination tap is down. */
 function send(to: number, frame: Buffer): void {
   try {
     writeSync(to, frame);

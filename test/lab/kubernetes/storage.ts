@@ -2,8 +2,8 @@
  * The storage class `lab-local` of a lab: a claim becomes a directory on the disk of the node that the scheduler chose for the
  * first pod that uses it, bound to that node. Deleting the claim deletes the directory.
  *
- * One of mode Block is a loop device on a file there, as large as it was claimed. It stays when the node loses power, as a disk
- * does. Nothing keeps one of mode Filesystem within its size: it has all the room that this machine has.
+ * A Block volume is a loop device on a file there, as large as it was claimed. It stays when the node loses power, as a disk
+ * does. A Filesystem volume has no size limit and can use all of the host's free space.
  */
 import { chmodSync, existsSync, mkdirSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
@@ -16,7 +16,7 @@ import { detachLoops, runCommand } from "../hosts.ts";
 export const storageClass = "lab-local";
 
 const provisioner = "twinrun.dev/lab";
-/** Where the volume of a claim is on its node. */
+/** Path of a claim's volume on its node. */
 export const volumePathOf = (claimUid: string): string => `/var/lib/lab-volumes/pvc-${claimUid}`;
 const claimsPath = "/api/v1/persistentvolumeclaims";
 const volumesPath = "/api/v1/persistentvolumes";
@@ -44,13 +44,13 @@ type Volume = {
 };
 
 export class LabStorage {
-  /** What volumes that are made from now on are; left out: directories of the nodes' disks. */
+  /** If set, new volumes support fault injection. Otherwise they are plain directories. */
   faulty: FaultyVolumes | undefined;
   readonly #admin: ApiClient;
   readonly #diskPath: (node: string, path: string) => string | undefined;
   readonly #abort = new AbortController();
 
-  /** `diskPath` says where on this machine a path of a node's disk is; undefined when there is no such node. */
+  /** `diskPath` maps a node's path to the host, or returns undefined for an unknown node. */
   constructor(admin: ApiClient, diskPath: (node: string, path: string) => string | undefined) {
     this.#admin = admin;
     this.#diskPath = diskPath;
@@ -73,7 +73,7 @@ export class LabStorage {
 
   async #serve(): Promise<void> {
     while (!this.#abort.signal.aborted) {
-      // The API server may be away; what was not done is done in a later round.
+      // The API server may be down; the next pass retries.
       await this.#serveOnce().catch(() => sleep(retryMs));
     }
   }
@@ -116,7 +116,7 @@ export class LabStorage {
       makeDevice(directory, bytes);
     } else {
       mkdirSync(directory, { recursive: true });
-      // As many drivers have it; what a pod wants otherwise it says by fsGroup.
+      // Like many drivers. Pods can change ownership with fsGroup.
       chmodSync(directory, 0o777);
       await this.faulty?.make(node, path, bytes);
     }
@@ -160,7 +160,7 @@ export class LabStorage {
 
 const imageOf = (device: string): string => `${device}.image`;
 
-/** The device has its place where the volume is, as any node has one for a disk. Nothing is done when it is there. */
+/** Creates a loop device with its device node at the volume's path. Idempotent. */
 function makeDevice(path: string, bytes: number): void {
   if (existsSync(path)) {
     return;
@@ -172,7 +172,7 @@ function makeDevice(path: string, bytes: number): void {
   runCommand(["mknod", path, "b", "7", loop.replace("/dev/loop", "")]);
 }
 
-/** The annotation by which the scheduler says where a claim's volume is to be made. */
+/** The scheduler's annotation for the node on which to provision a claim. */
 export const selectedNode = "volume.kubernetes.io/selected-node";
 const nodeAnnotation = `${provisioner}-node`;
 

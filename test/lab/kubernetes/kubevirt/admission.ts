@@ -1,11 +1,10 @@
 /**
- * What KubeVirt's admission webhooks refuse and Twinrun has to live with, as policies of the API server itself.
+ * Admission policies for the KubeVirt webhook rules that affect Twinrun.
  *
- * Not here: KubeVirt's validation of a whole VMI, and that a status written by others is set back (the controller overwrites it
- * at its next turn).
+ * Not covered: full VMI validation, and reverting status written by others (the next reconcile overwrites it).
  */
 
-/** KubeVirt's own, who may change everything. */
+/** KubeVirt's service account, which is exempt from the policies. */
 export const controllerUserIn = (namespace: string): string => `system:serviceaccount:${namespace}:kubevirt-controller`;
 
 const immutableLabels = ["created-by", "migrationJobUID", "nodeName", "migrationTargetNodeName", "schedulable"];

@@ -1,7 +1,7 @@
 /**
- * The controllers of KubeVirt and CDI in one: looks at everything whenever something changed, and does what is to be done.
+ * Combined KubeVirt and CDI controller, which reconciles all objects on every change.
  *
- * The lab has a handful of VMs, so a turn costs little; what one turn could not do the next one does. Its decisions are in
+ * The lab has few VMs, so a full pass is cheap, and the next pass retries any failure. The decisions are in
  * vmi-status.ts, launcher-pod.ts, vm-plan.ts and data-volumes.ts.
  */
 import { setTimeout as sleep } from "node:timers/promises";
@@ -28,7 +28,7 @@ export type ControllerOptions = {
   readonly say: (line: string) => void;
 };
 
-/** What the turns see; each is a copy that follows the API server. */
+/** Watch caches shared by the reconcilers. */
 export type Caches = {
   readonly vmis: Reflector<Vmi & KubeObject>;
   readonly vms: Reflector<Vm & KubeObject>;
@@ -38,10 +38,10 @@ export type Caches = {
   readonly nodes: Reflector<LabNodeObject & KubeObject>;
 };
 
-/** Turns come at least so often: heartbeats of nodes are renewed by them. */
+/** Maximum interval between passes, which also renew the node heartbeats. */
 const idleMs = 15_000;
 const retryMs = 500;
-/** What belongs together changes together. */
+/** Debounces related changes. */
 const settleMs = 20;
 
 export class Controller {
@@ -112,7 +112,7 @@ export class Controller {
     return this.#vmiTurn.findPod(vmi);
   }
 
-  /** What a subresource asks of a VMI's launcher. */
+  /** Forwards a subresource command to the VMI's launcher. */
   async send(vmi: Vmi, command: LauncherCommand): Promise<void> {
     await this.#vmiTurn.send(vmi, command);
   }
@@ -145,12 +145,12 @@ export class Controller {
     });
   }
 
-  /** Whoever changed an object before us woke us, too. Else it is tried again in a moment. */
+  /** Logs new errors other than races with another writer, and schedules a retry. */
   #tell(cause: unknown): void {
     if (this.#stopping.signal.aborted) {
       return;
     }
-    const line = `KubeVirt of the lab: ${cause instanceof Error ? cause.message : String(cause)}`;
+    const line = `lab KubeVirt: ${cause instanceof Error ? cause.message : String(cause)}`;
     if (!hasKubeCode(cause, "Conflict", "NotFound", "AlreadyExists") && line !== this.#said) {
       this.#said = line;
       this.#options.say(line);

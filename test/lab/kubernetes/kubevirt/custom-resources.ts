@@ -1,6 +1,6 @@
 /**
- * KubeVirt's and CDI's custom resources, and Multus's, as far as the lab has them. Their schemas take everything; what is true
- * to the original is names, scope, versions, and that a VirtualMachineInstance has no status subresource.
+ * CRDs of KubeVirt, CDI and Multus that the lab supports. The schemas accept anything. Names, scope, versions and the
+ * VMI's missing status subresource match upstream.
  */
 
 type Definition = {

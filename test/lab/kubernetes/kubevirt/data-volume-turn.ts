@@ -1,4 +1,4 @@
-/** DataVolumes: a claim for each, and how far it is. */
+/** DataVolume reconciler: creates the claim and updates the phase. */
 import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-object.ts";
 import { type Caches } from "./controller.ts";

@@ -1,5 +1,5 @@
 /**
- * CDI's part: a DataVolume becomes a claim of its name, with content.
+ * CDI stand-in: a DataVolume becomes a claim of its name, with content.
  *
  *   source blank                      an empty disk
  *   source pvc                        an empty disk of the size of that claim: content is not cloned
@@ -9,7 +9,7 @@
  * A size under `storage` is the disk's, and the claim gets a file system's overhead on top. One under `pvc` is the claim's.
  * Only the lab's own class has a StorageProfile; CDI has none for local-path and OpenEBS. Admission is in cdi-admission.ts.
  *
- * In CDI a pod of its own imports before a VMI may start; here the launcher waits, for the volume's place is known only then.
+ * In CDI a pod of its own imports before a VMI may start; here the launcher waits, because the volume's path is unknown before.
  */
 import { execFile } from "node:child_process";
 import { existsSync, mkdirSync } from "node:fs";
@@ -51,11 +51,11 @@ export type Claim = {
   readonly status?: { readonly phase?: string };
 };
 
-/** CDI's own word for a claim whose content is there. */
+/** CDI's annotation that marks a populated claim. */
 export const importedAnnotation = "cdi.kubevirt.io/storage.pod.phase";
 
 const scheme = "lab://";
-/** No server has this name, and nobody looks it up. */
+/** Placeholder origin that is never resolved. */
 export const WEB_IMAGES = "https://images.lab.invalid";
 
 const MIB = 2 ** 20;
@@ -117,7 +117,7 @@ export function decideVolumePhase({ spec }: DataVolume, claim: Claim | undefined
   return isImported ? "Succeeded" : "ImportInProgress";
 }
 
-/** Puts the content into the volume, seen in the files of a launcher that has it; nothing if it has content already. */
+/** Populates an empty volume through the launcher's file system. */
 export async function fillVolume(
   volumeName: string,
   { spec }: DataVolume,
@@ -146,7 +146,7 @@ function findImage(url: string, images: Readonly<Record<string, string>>): strin
   const prefix = [scheme, `${WEB_IMAGES}/`].find((each) => url.startsWith(each));
   const image = prefix === undefined ? undefined : images[url.slice(prefix.length)];
   if (image === undefined) {
-    throw new Error(`${url} is no image of the lab: ${scheme}{${Object.keys(images).join(",")}}`);
+    throw new Error(`${url} is not a lab image: ${scheme}{${Object.keys(images).join(",")}}`);
   }
   return image;
 }

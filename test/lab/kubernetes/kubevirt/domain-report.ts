@@ -1,12 +1,14 @@
-/** What libvirt has chosen where the VMI leaves it open. */
+/** Defaults that libvirt chose for fields that the VMI leaves unset. */
 export type DomainChoices = {
-  /** With its version. */
+  /** The versioned name. */
   readonly machineType: string;
-  /** By the names of the interfaces. */
+  /** Keyed by interface name. */
   readonly macs: Readonly<Record<string, string>>;
 };
 
-/** What virt-launcher of the lab says about its domain: libvirt's words for state and reason, `none` before and `ended` after. */
+/**
+ * Domain status from the lab's virt-launcher: libvirt's state and reason, or `none` before start and `ended` after exit.
+ */
 export type DomainReport = { readonly state: string; readonly reason: string; readonly choices?: DomainChoices };
 
 /** `xml` is a domain as `virsh dumpxml` prints it. */

@@ -5,7 +5,7 @@ import { parseXml, type XmlElement } from "../../../../src/lib/xml-document.ts";
 import { encodeDomain } from "./domain-xml.ts";
 import { type Vmi } from "./vmi.ts";
 
-/** What golden/hook/kubevirt.xml was made of, as far as the XML tells. */
+/** The VMI behind golden/hook/kubevirt.xml, reconstructed from the XML. */
 const vmi: Vmi = {
   apiVersion: "kubevirt.io/v1",
   kind: "VirtualMachineInstance",

@@ -27,7 +27,7 @@ import { hintOf } from "./topology-hints.ts";
 
 type Attributes = Readonly<Record<string, string | number | undefined>>;
 
-/** Of the images of containerDisks, by volume. */
+/** Image formats of containerDisks, by volume name. */
 export type ImageFormats = ReadonlyMap<string, string>;
 
 export function encodeDomain(vmi: Vmi, formats: ImageFormats = new Map()): string {
@@ -100,7 +100,7 @@ function encodeProcessor({ spec }: Vmi): string[] {
   ];
 }
 
-/** Under emulation there is no host whose model could be taken. */
+/** Emulation has no host CPU model. */
 const isNamedModel = (model: string | undefined): model is string =>
   model !== undefined && model !== "host-model" && model !== "host-passthrough";
 
@@ -140,7 +140,7 @@ function encodeSerial(ownDirectory: string): string[] {
     element("serial", { type: "unix" }, [
       element("target", { port: 0 }),
       element("source", { mode: "bind", path: `${ownDirectory}/virt-serial0` }),
-      // KubeVirt's own: what the guest says stays readable in the pod.
+      // As in KubeVirt, serial output is logged in the pod.
       element("log", { file: `${ownDirectory}/virt-serial0-log`, append: "on" }),
     ]),
     element("console", { type: "pty" }, [element("target", { type: "serial", port: 0 })]),

@@ -18,7 +18,7 @@ type Place = { readonly pod: LauncherPod; readonly launcher: LauncherProcess };
 
 const qemuUser = 107;
 
-/** Rejects while a volume is not on the node yet; whoever asks does so again. */
+/** Rejects until every volume is on the node; the caller retries. */
 export async function attachHotplugVolumes(
   { cluster, caches }: Pick<VmiTurnOptions, "cluster" | "caches">,
   { metadata: { namespace }, spec }: Vmi,

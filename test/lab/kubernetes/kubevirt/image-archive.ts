@@ -1,8 +1,7 @@
 /**
- * Images of the launcher and of guests' kernels, as docker-archives.
+ * Docker-archives of the launcher and guest kernel images.
  *
- * They are kept outside the checkout beside the guest images ($TWINRUN_CACHE, else ~/.cache/twinrun), named by the hash of what
- * they are made of.
+ * They are cached next to the guest images ($TWINRUN_CACHE, default ~/.cache/twinrun), named by the hash of their inputs.
  */
 import { execFile } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -21,7 +20,7 @@ const checkout = join(import.meta.dirname, "../../../..");
 
 export const imageFolder = (): string => join(cachePath(), "kubernetes/images");
 
-/** `make` gets an empty folder and leaves image.tar in it. */
+/** `make` gets an empty directory and leaves image.tar in it. */
 export async function provideArchive(
   name: string,
   parts: readonly string[],
@@ -41,7 +40,7 @@ export async function provideArchive(
   return final;
 }
 
-/** Of two runs that built the same the first one's is kept. */
+/** Publishes a build. The first of two concurrent builds wins. */
 export async function renameFirst(building: string, final: string): Promise<void> {
   await rename(building, final).catch(async (cause: unknown) => {
     if (!existsSync(final)) {
@@ -53,7 +52,7 @@ export async function renameFirst(building: string, final: string): Promise<void
 
 const keptMs = 24 * 3_600_000;
 
-/** Archives of earlier programs; other checkouts may still use what is of today. */
+/** Removes archives older than a day; other checkouts may still use newer ones. */
 async function removeEarlier(name: string, final: string): Promise<void> {
   const pattern = new RegExp(`^${name}-[0-9a-f]{16}[.]tar$`);
   for (const other of (await readdir(imageFolder())).filter((each) => pattern.test(each))) {
@@ -68,7 +67,7 @@ export async function hashFiles(files: readonly string[]): Promise<string[]> {
   return Promise.all(files.map(async (path) => `${path} ${await hashFile(join(checkout, path))}`));
 }
 
-/** Files and folders of the checkout, with the paths they have in it. */
+/** Copies files and directories from the checkout, preserving relative paths. */
 export async function copySources(target: string, paths: readonly string[]): Promise<void> {
   for (const path of paths) {
     await mkdir(dirname(join(target, path)), { recursive: true });
@@ -76,7 +75,7 @@ export async function copySources(target: string, paths: readonly string[]): Pro
   }
 }
 
-/** Packages with all that they need at run time. */
+/** Copies packages with their runtime dependencies. */
 export async function copyPackages(target: string, names: readonly string[]): Promise<void> {
   const packages = new Set<string>();
   for (const name of names) {

@@ -1,6 +1,6 @@
 /**
- * The screens and serial lines of the lab's instances: a WebSocket joined to the socket of QEMU in the launcher's pod. As with
- * virt-handler, whoever opens a stream ends the one before, unless it is a screen and `preserveSession` is true.
+ * VNC and serial consoles of the lab's VMIs: a WebSocket proxied to QEMU's socket in the launcher pod. As with
+ * virt-handler, a new stream closes the previous one, except for VNC with `preserveSession`.
  */
 import { once } from "node:events";
 import { type IncomingMessage } from "node:http";

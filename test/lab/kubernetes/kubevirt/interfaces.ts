@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { type Vmi, type VmiInterface, type VmiSpec } from "./vmi.ts";
 
-/** The one on the pod's own network is eth0; those of Multus are named by a hash of the network's name in the VMI. */
+/** The pod network's interface is eth0; those of Multus are named by a hash of the network's name in the VMI. */
 export function podInterfaceOf(spec: VmiSpec, { name }: VmiInterface): string {
   const network = (spec.networks ?? []).find((each) => each.name === name);
   return network?.multus === undefined ? "eth0" : `pod${hashOf(name)}`;
@@ -14,7 +14,7 @@ export function tapNameOf(spec: VmiSpec, nic: VmiInterface): string {
   return podInterface === "eth0" ? "tap0" : podInterface.replace(/^pod/, "tap");
 }
 
-/** Names may have 15 characters, so of pod and the hash only the hash is kept. */
+/** Drops the "pod" prefix, because interface names are limited to 15 characters. */
 export function bridgeNameOf(spec: VmiSpec, nic: VmiInterface): string {
   return `k6t-${podInterfaceOf(spec, nic).replace(/^pod/, "")}`;
 }
@@ -26,7 +26,7 @@ type NetworkSelection = {
   readonly interface: string;
 };
 
-/** What the launcher pod requests from Multus (KubeVirt's pkg/network/multus/annotation.go). */
+/** Lists the networks that the launcher pod requests from Multus (KubeVirt's pkg/network/multus/annotation.go). */
 export function listNetworkSelections({ metadata, spec }: Vmi): NetworkSelection[] {
   return (spec.domain.devices.interfaces ?? []).flatMap((nic) => {
     const multus = spec.networks?.find(({ name }) => name === nic.name)?.multus;

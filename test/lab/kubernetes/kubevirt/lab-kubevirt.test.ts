@@ -14,7 +14,7 @@ import { findLauncher } from "./pod-processes.ts";
 import { type Condition, podPaths, type Vmi } from "./vmi.ts";
 
 const patienceMs = 300_000;
-/** The launcher's file system is made by the first run. */
+/** The first run builds the launcher's file system. */
 const buildMsMax = 1_200_000;
 const node = "node-a";
 
@@ -114,7 +114,7 @@ describeLab("KubeVirt of the lab", () => {
       return status === 200 && holds(body as Vmi) ? (body as Vmi) : undefined;
     });
 
-  /** What the guest's echo service says to a line of the client's. */
+  /** Sends a line to the guest's echo service and returns the reply. */
   function askGuest(address: string): Promise<string> {
     const busybox = `${findDebianRoot() ?? ""}/bin/busybox`;
     const ask = `(echo hello; sleep 0.5) | timeout 5 ${busybox} nc -w 2 ${address} 7200 2>/dev/null || true`;
@@ -131,7 +131,7 @@ describeLab("KubeVirt of the lab", () => {
   const waitForGuest = (address: string): Promise<true> =>
     waitFor(async () => ((await askGuest(address)) === "hello\n" ? true : undefined));
 
-  /** QEMU of a VMI, as the node's processes know it. */
+  /** Finds a VMI's QEMU among the node's processes. */
   async function findQemu(name: string): Promise<{ pid: string; commandLine: string[] }> {
     const list = await lab.nodeExec(node, [
       "sh",
@@ -152,7 +152,7 @@ describeLab("KubeVirt of the lab", () => {
     await waitFor(async () => ((await send("GET", `${vmis}/${name}`)).status === 404 ? true : undefined));
   }
 
-  /** Says commands to the second monitor of a VMI, which ends after the last answer. */
+  /** Sends commands to a VMI's second monitor and disconnects after the last response. */
   async function tellMonitor(vmi: Vmi, commands: readonly string[]): Promise<string> {
     const podUid = present(Object.keys(vmi.status?.activePods ?? {})[0], "a pod");
     const { pid } = present(findLauncher(podUid), "a launcher");
@@ -195,7 +195,7 @@ describeLab("KubeVirt of the lab", () => {
   }, patienceMs);
 
   test(
-    "makes a guest of a VMI, which clients reach",
+    "starts a VMI whose guest clients can reach",
     async () => {
       await createGuest(aVmi("plain", "10.77.0.50"));
       const vmi = await waitForVmi("plain", (now) => hasCondition(now, "Ready"));
@@ -215,7 +215,7 @@ describeLab("KubeVirt of the lab", () => {
   );
 
   test(
-    "shows the node what the hook made of the domain, and QEMU without rights",
+    "runs the domain as edited by the hook, with an unprivileged QEMU",
     async () => {
       await createGuest(aVmi("hooked", "10.77.0.51", { startStrategy: "Paused" }, hookAnnotations("primary")));
       await waitForVmi("hooked", (now) => hasCondition(now, "Paused") && !hasCondition(now, "Ready"));
@@ -241,7 +241,7 @@ describeLab("KubeVirt of the lab", () => {
   );
 
   test(
-    "takes a standby that waits for a state for one that is paused",
+    "reports a standby that waits for incoming state as paused",
     async () => {
       await createGuest(aVmi("standby", "10.77.0.54", { startStrategy: "Paused" }, hookAnnotations("standby")));
       const vmi = await waitForVmi("standby", (now) => hasCondition(now, "Paused"));
@@ -254,7 +254,7 @@ describeLab("KubeVirt of the lab", () => {
   );
 
   test(
-    "leaves a guest paused that was started so, until the user unpauses it",
+    "keeps a guest that started paused until the user unpauses it",
     async () => {
       const vmi = await waitForVmi("hooked", (now) => hasCondition(now, "Paused"));
       await tellMonitor(vmi, ["cont", "stop"]);
@@ -263,14 +263,14 @@ describeLab("KubeVirt of the lab", () => {
       const unpause = `/apis/subresources.kubevirt.io/v1/namespaces/default/virtualmachineinstances/hooked/unpause`;
       expect((await send("PUT", unpause, {})).status).toBeLessThan(300);
       await waitForVmi("hooked", (now) => hasCondition(now, "Ready") && !hasCondition(now, "Paused"));
-      // Nobody hears of it: without an engine the shim holds back what the guest sends.
+      // The guest is unreachable: without an engine the shim holds back its packets.
       expect(await askGuest("10.77.0.51")).toBe("");
     },
     patienceMs,
   );
 
   test(
-    "resumes what somebody else stopped, once the user has unpaused it",
+    "resumes an externally stopped guest once the user has unpaused it",
     async () => {
       const vmi = await waitForVmi("hooked", () => true);
       await tellMonitor(vmi, ["stop"]);
@@ -282,7 +282,7 @@ describeLab("KubeVirt of the lab", () => {
   );
 
   test(
-    "refuses an eviction and says so in the VMI where somebody else is to move it",
+    "refuses an eviction and marks the VMI for external evacuation",
     async () => {
       await createGuest(aVmi("kept", "10.77.0.52", { evictionStrategy: "External" }));
       await waitForVmi("kept", (now) => hasCondition(now, "Ready"));
@@ -303,7 +303,7 @@ describeLab("KubeVirt of the lab", () => {
   );
 
   test(
-    "ends the VMI with QEMU: Failed when it was killed",
+    "marks the VMI Failed when QEMU is killed",
     async () => {
       const { pid } = await findQemu("kept");
       await lab.nodeExec(node, ["kill", "-9", pid]);

@@ -1,9 +1,9 @@
 /**
- * KubeVirt of the lab: its custom resources, what its webhooks refuse, its controllers and, on every node, virt-handler's work.
+ * KubeVirt stand-in for the lab: CRDs, admission rules, controllers, and virt-handler's work on every node.
  *
- * One process on the machine that has the lab. It reaches launchers through /proc, so nothing of it runs in a pod; everything
- * else goes through the API server as with KubeVirt, under the name of its service account. When the API server is away, or
- * this process, guests run on.
+ * It is one process on the lab's host and reaches launchers through /proc, so it needs no pods. Everything else goes
+ * through the API server as KubeVirt's service account. Guests keep running while the API server or this process is
+ * down.
  */
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -23,20 +23,20 @@ export type KubevirtOptions = {
   /** Made by `provideLauncherImage`; the caller gives its archive to every node. */
   readonly launcher: LauncherImage;
   /**
-   * Where the API server reaches this machine. Without it nobody can pause, unpause, start, stop or restart, nor be told of
-   * evictions.
+   * Address at which the API server reaches this host. Required for pause, unpause, start, stop, restart and the
+   * eviction webhook.
    */
   readonly address?: string;
-  /** Files that DataVolumes may ask for as lab://NAME. */
+  /** Files that DataVolumes may reference as lab://NAME. */
   readonly images?: Readonly<Record<string, string>>;
   /** Default: kubevirt. */
   readonly namespace?: string;
-  /** Sidecar, if nobody says otherwise. */
+  /** Default: Sidecar. */
   readonly featureGates?: readonly string[];
   readonly say?: (line: string) => void;
 };
 
-/** Resolves when VMIs may be made. */
+/** Resolves when VMIs can be created. */
 export async function startKubevirt(options: KubevirtOptions): Promise<LabKubevirt> {
   const { plane, launcher, address, namespace = "kubevirt", images = {}, say = () => undefined } = options;
   const certificate = await plane.authority.issue({
@@ -63,7 +63,7 @@ export async function startKubevirt(options: KubevirtOptions): Promise<LabKubevi
   );
 }
 
-/** Made by {@link startKubevirt}. */
+/** Created by {@link startKubevirt}. */
 export class LabKubevirt {
   readonly #cluster: Cluster;
   readonly #controller: Controller;
@@ -75,7 +75,7 @@ export class LabKubevirt {
     this.#server = server;
   }
 
-  /** Guests run on. */
+  /** Leaves the guests running. */
   async stop(): Promise<void> {
     await this.#server?.stop();
     await this.#controller.stop();
@@ -83,7 +83,7 @@ export class LabKubevirt {
   }
 }
 
-/** May be done again. */
+/** Idempotent. */
 async function install(cluster: Cluster, namespace: string, featureGates: readonly string[]): Promise<void> {
   const kubevirt = {
     apiVersion: "kubevirt.io/v1",

@@ -44,7 +44,7 @@ export type LauncherImage = {
   readonly profile: LauncherProfile;
   /** The docker-archive. */
   readonly archive: string;
-  /** What its QEMU has, as labels of nodes say it: versioned q35 machines and processor models that emulation has in full. */
+  /** QEMU capabilities for node labels: versioned q35 machine types and fully emulated CPU models. */
   readonly machineTypes: readonly string[];
   readonly cpuModels: readonly string[];
 };
@@ -104,7 +104,7 @@ function listEfiFiles(): ReadonlyMap<string, string> {
 export async function provideKernelImage(kind: GuestKind, say: Say = () => undefined): Promise<string> {
   const debian = requireDebian();
   const { kernel, initrd } = await provideImage(kind, say);
-  // The folder of a guest image is named by the hash of its recipe.
+  // The directory of a guest image is named by the hash of its recipe.
   return provideArchive(`guest-${kind}`, [kernel, kernelImageOf(kind)], async (directory) => {
     const root = join(directory, "root");
     await mkdir(join(root, "boot"), { recursive: true });
@@ -139,13 +139,13 @@ function requireDebian(): string {
   if (debian === undefined) {
     throw new LauncherImageFailure(
       { code: "DebianNotUnpacked" },
-      "there is no busybox: make lab-binaries PROGRAMS=debian",
+      "busybox is missing: run make lab-binaries PROGRAMS=debian",
     );
   }
   return debian;
 }
 
-/** The folder with base.tar and what recipe.sh found out, built now if it never was. */
+/** Returns the directory with base.tar and QEMU's capabilities, running recipe.sh if it is not cached. */
 export async function provideBase(say: Say): Promise<{ readonly path: string; readonly hash: string }> {
   const hash = createHash("sha256")
     .update(await readFile(recipe))
@@ -154,7 +154,7 @@ export async function provideBase(say: Say): Promise<{ readonly path: string; re
   const final = join(imageFolder(), `virt-launcher-base-${hash}`);
   if (!existsSync(final)) {
     const building = `${final}.${process.pid}`;
-    say(`building the file system of virt-launcher (once; kept in ${final})`);
+    say(`building the file system of virt-launcher (once; cached in ${final})`);
     await rm(building, { recursive: true, force: true });
     await mkdir(building, { recursive: true });
     await runRecipe(building, say);
@@ -219,7 +219,7 @@ async function readMachineTypes(base: string): Promise<string[]> {
   return names.filter((name) => name === "q35" || /^pc-q35-[0-9.]+$/.test(name));
 }
 
-/** Those that want nothing that emulation lacks. */
+/** Lists the CPU models that emulation fully supports. */
 async function readCpuModels(base: string): Promise<string[]> {
   type Model = { name: string; "unavailable-features"?: string[]; deprecated?: boolean };
   const answer = JSON.parse(await readFile(join(base, "cpu-models.json"), "utf8")) as { return: Model[] };

@@ -1,7 +1,7 @@
 /**
- * The controller's side of one virt-launcher: finds it, prepares its node, tells it its VMI and hears of its domain.
+ * Controller's connection to one virt-launcher: finds it, prepares its node, sends it the VMI and receives domain events.
  *
- * A launcher that is gone is looked for until {@link LauncherLink.stop}: its node may have lost power, and nobody knows.
+ * A missing launcher is polled for until {@link LauncherLink.stop}, because its node may have silently lost power.
  */
 import { request } from "node:http";
 import { createInterface } from "node:readline";
@@ -24,10 +24,10 @@ export type LinkOptions = {
 };
 
 const retryMs = 250;
-/** One that has not been found for long is on a node without power; looking costs a walk through all processes. */
+/** Backoff for a launcher that stays missing (its node is off), because each poll scans all processes. */
 const lostRetryMs = 2_000;
 const lostRounds = 200;
-/** A launcher that refuses is asked again so often: what it lacks may be on its way. */
+/** Retry interval of a failed sync, whose prerequisites may still be pending. */
 const refusedRetryMs = 2_000;
 
 export class LauncherLink {
@@ -46,7 +46,7 @@ export class LauncherLink {
     void this.#follow();
   }
 
-  /** What was heard last; also of a launcher that is gone. */
+  /** The last report, even if the launcher is gone. */
   get report(): DomainReport | undefined {
     return this.#report;
   }
@@ -59,7 +59,7 @@ export class LauncherLink {
     this.#isStopped = true;
   }
 
-  /** virt-handler's reconcile: once more when it is asked for meanwhile. */
+  /** Reconciles like virt-handler. A request during a sync triggers one more. */
   sync(): void {
     this.#mustSync = true;
     if (!this.#isSyncing && this.#socketPath !== undefined) {
@@ -104,7 +104,7 @@ export class LauncherLink {
     await this.#readEvents(socketPath);
   }
 
-  /** Until the launcher ends. */
+  /** Reads events until the launcher exits. */
   #readEvents(socketPath: string): Promise<void> {
     return new Promise((resolve) => {
       const end = (): void => {

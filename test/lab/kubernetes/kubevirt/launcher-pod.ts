@@ -26,19 +26,19 @@ export type PodOptions = {
   readonly launcherImage: string;
   /** The seccomp profile RuntimeDefault, which KubeVirt or the kubelet may be configured to set. */
   readonly hasSeccomp: boolean;
-  /** Ends the pod's name. */
+  /** Suffix of the pod's name. */
   readonly suffix: string;
   /** Sidecars of network bindings, by the binding's name; they come after those of the annotation. */
   readonly bindingSidecars: ReadonlyMap<string, string>;
-  /** What the launcher calls of Plugins; undefined without the feature gate Plugins. */
+  /** Plugin sockets that the launcher calls; undefined without the Plugins feature gate. */
   readonly pluginSockets?: readonly string[] | undefined;
-  /** Behind the VMI's volumes. */
+  /** Claims by VMI volume name. */
   readonly claims: ReadonlyMap<string, { readonly volumeMode: string }>;
 };
 
 const user = 107;
 const mib = 1024 * 1024;
-/** More than KubeVirt adds: an emulating QEMU keeps what it translated, and the lab's launcher is a Node.js. */
+/** Higher than KubeVirt's overhead, because of the TCG translation cache and the Node.js launcher. */
 const overheadMib = 400;
 
 export function planLauncherPod(vmi: Vmi, options: PodOptions): object {
@@ -110,7 +110,7 @@ function encodeNetworks(vmi: Vmi): object {
 
 const pluginMount: Mount = { name: "kubevirt-plugin-sockets", mountPath: "/var/run/kubevirt-plugin" };
 
-/** KubeVirt tells the launcher of Plugins with each sync; the lab tells it once, by its arguments. */
+/** KubeVirt passes Plugins to the launcher with each sync; the lab passes them once, as arguments. */
 function withPlugins(compute: object, { pluginSockets }: PodOptions): object {
   const { args, volumeMounts } = compute as { readonly args: string[]; readonly volumeMounts: Mount[] };
   return pluginSockets === undefined
@@ -136,7 +136,7 @@ function listSidecars({ metadata, spec }: Vmi, bindings: PodOptions["bindingSide
   ];
 }
 
-/** A tenth of a processor for each of the guest's, unless told; limits where the VMI has them. */
+/** Requests 100m CPU per vCPU by default, and sets limits only if the VMI has them. */
 function planResources({ spec }: Vmi): Resources {
   const given = spec.domain.resources;
   const memory = `${Math.ceil(readMemoryBytes(spec) / mib) + overheadMib}Mi`;
@@ -225,7 +225,7 @@ function planSidecar(sidecar: HookSidecar, index: number, isLimited: boolean): o
 
 const hasKernelBoot = ({ spec }: Vmi): boolean => spec.domain.firmware?.kernelBoot?.container !== undefined;
 
-/** KubeVirt has a program of its own in there; the lab's images have busybox. */
+/** KubeVirt runs its own binary in this container; the lab's images have busybox. */
 function planKernelBoot({ spec }: Vmi, isLimited: boolean): object[] {
   const limits = { cpu: "100m", memory: "64M" };
   const container = spec.domain.firmware?.kernelBoot?.container;

@@ -1,7 +1,7 @@
-/** JSON merge patches between what is and what should be; pure. */
+/** JSON merge patches from current to desired state; pure. */
 import { diffJson, isJson, type Json } from "../../../../src/lib/json-merge.ts";
 
-/** The patch that makes `wanted` of `present`, or undefined when they are the same. Arrays are taken whole. */
+/** Returns the patch from `present` to `wanted`, or undefined if they are equal. Arrays are replaced entirely. */
 export function planMergePatch(present: unknown, wanted: unknown): Json | undefined {
   const patch = diffJson(toJson(present), toJson(wanted));
   return Object.keys(patch).length === 0 ? undefined : patch;

@@ -1,7 +1,6 @@
 /**
- * What virt-handler does on a VMI's node before its guest can start: the device for taps, those of claims of mode Block for QEMU's
- * user, and for each interface a tap that QEMU's user owns and a bridge that joins it to the network (`k6t-…`, as KubeVirt has
- * them). Idempotent.
+ * Node setup that virt-handler performs before a guest starts: the tun device, ownership of block volumes, and for each
+ * interface a tap owned by QEMU's user and a bridge to the network (`k6t-…`, as in KubeVirt). Idempotent.
  *
  *   bridge on a Multus network     the pod's interface from Multus becomes a port of the bridge, and loses its addresses
  *   masquerade on the pod network  the guest is 10.0.2.2, translated to the pod's address; there is no DHCP
@@ -31,7 +30,7 @@ export async function prepareNode(vmi: Vmi, launcher: LauncherProcess): Promise<
   }
 }
 
-/** KubeVirt has a device plugin for it. That the pod's processes may open it is runc's default before 1.2. */
+/** KubeVirt uses a device plugin for this. runc before 1.2 allows access by default. */
 async function makeTapDevice({ pid }: LauncherProcess): Promise<void> {
   const path = `/proc/${pid}/root/dev/net/tun`;
   if (!existsSync(path)) {
@@ -55,7 +54,7 @@ async function makeInterface(vmi: Vmi, nic: VmiInterface, launcher: LauncherProc
     `link add ${bridge} type bridge stp_state 0 mcast_snooping 0`,
     ...(isMasquerade ? gatewayCommands : listPortCommands(podInterface, bridge)),
     `link set ${bridge} up`,
-    // The bridge has no address but that of the masquerade, and nothing of its own to say in the guests' network.
+    // The bridge has an address only for masquerade, and sends no traffic of its own on the guest network.
     `tuntap add ${tap} mode tap user 107 group 107`,
     `link set ${tap} master ${bridge}`,
     `link set ${tap} up`,
@@ -92,7 +91,7 @@ const masqueradeRules = [
   "add chain ip nat postrouting { type nat hook postrouting priority 100; }",
   "add rule ip nat prerouting iifname eth0 dnat to 10.0.2.2",
   "add rule ip nat postrouting ip saddr 10.0.2.2 masquerade",
-  // The guest has its address from nobody, so it may have no route.
+  // Without DHCP the guest may have no default route.
   "add rule ip nat postrouting oifname k6t-eth0 masquerade",
 ];
 
@@ -103,7 +102,7 @@ async function makeMasquerade(pid: number): Promise<void> {
   }
 }
 
-/** Programs and files of this machine, networks of that process. */
+/** Runs a host command in the network namespace of `pid`. */
 async function inNetworkOf(pid: number, command: readonly string[]): Promise<void> {
   await run("nsenter", ["--target", String(pid), "--net", ...command]);
 }

@@ -1,4 +1,4 @@
-/** Nodes: virt-handler's labels and heartbeat on those that are Ready, and that it is missed on the others. */
+/** Node reconciler: sets virt-handler's labels and heartbeat on Ready nodes, and marks stale nodes unschedulable. */
 import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { kindOf } from "../../../../src/platform/kube/kube-object.ts";
 import { type Caches } from "./controller.ts";
@@ -17,7 +17,7 @@ export type LabNodeObject = {
 
 const heartbeatAnnotation = "kubevirt.io/heartbeat";
 const heartbeatMs = 60_000;
-/** As long as virt-controller waits for a virt-handler. */
+/** virt-controller's timeout for a virt-handler heartbeat. */
 const silentMsMax = 300_000;
 
 export class NodeTurn {

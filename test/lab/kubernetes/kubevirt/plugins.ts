@@ -26,7 +26,7 @@ export async function readPluginSockets(cluster: Cluster, vmi: Vmi): Promise<rea
     .flatMap((hook) => readText(hook, "sidecar", "socketPath") ?? []);
 }
 
-/** The lab has no CEL, and refuses every condition but the one that asks for a label. */
+/** The lab has no CEL, and supports only the condition that tests for a label. */
 function holds(condition: string | undefined, { metadata }: Vmi): boolean {
   if (condition === undefined) {
     return true;

@@ -1,6 +1,6 @@
 /**
- * Processes of a pod as this machine sees them: nodes of the lab are namespaces on it, so their processes are in its /proc.
- * Whoever has one of a pod's processes has the pod's network namespace, its files and, by its parents, the node.
+ * Pod process lookup. Lab nodes are namespaces on this host, so their processes appear in its /proc. A pod's PID gives
+ * access to its network namespace, its files and, through its parents, the node.
  */
 import { readdirSync, readFileSync } from "node:fs";
 
@@ -47,6 +47,6 @@ function readProc(pid: number, name: string): string {
   try {
     return readFileSync(`/proc/${pid}/${name}`, "utf8");
   } catch {
-    return ""; // It ended.
+    return ""; // The process has exited.
   }
 }

@@ -1,13 +1,11 @@
 /**
- * What the API server asks of KubeVirt's virt-api: the aggregated API `subresources.kubevirt.io`, and whether a launcher's pod
- * may be evicted.
+ * Stand-in for virt-api: the aggregated API `subresources.kubevirt.io` and the eviction webhook for launcher pods.
  *
  *   PUT virtualmachineinstances/NAME/{pause,unpause,reset}    virtualmachines/NAME/{start,stop,restart}
  *   GET virtualmachineinstances/NAME/{vnc,console}, with a WebSocket: instance-streams.ts
- *   eviction of a pod whose VMI has evictionStrategy External: refused with 429, once the VMI's status.evacuationNodeName says
- *   that somebody has to move it
+ *   eviction of a pod whose VMI has evictionStrategy External: sets status.evacuationNodeName and refuses with 429
  *
- * It believes whoever connects, as only the API server of the lab does.
+ * Clients are not authenticated, because only the lab's API server connects.
  */
 import { readFileSync } from "node:fs";
 import { createServer, type Server } from "node:https";
@@ -32,7 +30,7 @@ export type ServerOptions = {
 };
 
 const service = "virt-api";
-/** What the API server expects in the certificate. */
+/** The name that the API server expects in the certificate. */
 export const serverNameIn = (namespace: string): string => `${service}.${namespace}.svc`;
 const group = "subresources.kubevirt.io";
 
@@ -74,7 +72,7 @@ export class SubresourceServer {
     });
   }
 
-  /** Replaces what an earlier server left: it had another port. */
+  /** Overwrites the registration of an earlier server, which had another port. */
   async #register(port: number): Promise<void> {
     const { cluster, namespace, address, certificate } = this.#options;
     const caBundle = readFileSync(certificate.authorityPath).toString("base64");
@@ -127,7 +125,7 @@ export class SubresourceServer {
     return accepted;
   }
 
-  /** The VM's controller carries it out. */
+  /** Queues a state change request for the VM controller. */
   async #commandVm(namespace: string, name: string, verb: string): Promise<Answer> {
     const { cluster, controller } = this.#options;
     const ref = { kind: kindOf("kubevirt.io/v1", "VirtualMachine"), namespace, name };
@@ -148,7 +146,7 @@ export class SubresourceServer {
       await cluster.patch(ref, patch, { subresource: "status" });
     } catch (cause) {
       if (hasKubeCode(cause, "Conflict")) {
-        return this.#commandVm(namespace, name, verb); // Its controller has written to it in between.
+        return this.#commandVm(namespace, name, verb); // The controller updated the VM concurrently.
       }
       throw cause;
     }
@@ -198,7 +196,7 @@ export class SubresourceServer {
 
 const accepted: Answer = { status: 202, body: {} };
 
-/** Undefined when the VM is not in the state for it. */
+/** Returns undefined if the VM's state does not allow the verb. */
 function planRequests(verb: string, vmi: Vmi | undefined): StateChangeRequest[] | undefined {
   const isUp = vmi !== undefined && !isFinal(vmi);
   switch (verb) {
@@ -259,7 +257,7 @@ function discover(path: string): object | undefined {
   return { apiVersion: "v1", kind: "APIResourceList", groupVersion: `${group}/${version}`, resources };
 }
 
-/** Aggregated APIs are found by a service, whose endpoint here is this machine; the webhook has its address itself. */
+/** Aggregated APIs need a Service, whose endpoint is this host. The webhook uses a URL. */
 function listRegistrations(namespace: string, address: string, port: number, caBundle: string): object[] {
   const metadata = { name: service, namespace };
   const serviceRef = { name: service, namespace, port: 443 };

@@ -13,7 +13,7 @@ const schedulingPrefix = "scheduling.node.kubevirt.io/tsc-frequency-";
 const frequencyOf = ({ metadata }: Node): number => Number(metadata.labels?.[tscFrequencyLabel] ?? 0);
 export const hintOf = ({ status }: Vmi): number => status?.topologyHints?.tscFrequency ?? 0;
 
-/** Such an instance gets its pod only after its hint. */
+/** A VMI that needs a TSC hint gets no pod until it has one. */
 export function lacksHint({ spec: { domain }, status }: Vmi): boolean {
   const reenlightenment = domain.features?.hyperv?.reenlightenment;
   const hasInvtsc = (domain.cpu?.features ?? []).some(
@@ -25,7 +25,7 @@ export function lacksHint({ spec: { domain }, status }: Vmi): boolean {
   );
 }
 
-/** Among the nodes that are schedulable or have an instance; 0 if none has a frequency. */
+/** Considers nodes that are schedulable or run a VMI; 0 if none has a frequency. */
 export function findLowestFrequency(nodes: readonly Node[], vmis: readonly Vmi[]): number {
   const counts = ({ metadata: { name, labels } }: Node): boolean =>
     labels?.["kubevirt.io/schedulable"] === "true" || vmis.some(({ status }) => status?.nodeName === name);

@@ -1,4 +1,4 @@
-/** VirtualMachines: what to do about a VM's instance by its run strategy, and its status; pure. */
+/** VirtualMachine planning: the VMI action for the run strategy, and the VM's status; pure. */
 import { isFinal } from "./vmi-status.ts";
 import { isHotpluggable, type Condition, type ObjectMeta, type Vmi, type VmiSpec } from "./vmi.ts";
 
@@ -23,7 +23,7 @@ export type Vm = {
 
 export type VmPlan = {
   readonly action: "none" | "createVmi" | "removeVmi";
-  /** Those that are still to be carried out. */
+  /** Pending requests. */
   readonly requests: readonly StateChangeRequest[];
 };
 
@@ -50,7 +50,7 @@ export function planVm(vm: Vm, vmi: Vmi | undefined): VmPlan {
 
 const plan = (action: VmPlan["action"]): VmPlan => ({ action, requests: [] });
 
-/** A request stays until what it asks for is seen. */
+/** A request stays queued until its effect is observed. */
 function planRequest(request: StateChangeRequest, later: readonly StateChangeRequest[], vmi: Vmi | undefined): VmPlan {
   if (request.action === "Stop") {
     const isGone = vmi === undefined || (request.uid !== undefined && request.uid !== vmi.metadata.uid);
@@ -103,8 +103,8 @@ function printableStatusOf(vmi: Vmi | undefined): string {
 }
 
 /**
- * The spec of a running instance with the hotpluggable volumes that its VM has got since, as with KubeVirt's gate
- * DeclarativeHotplugVolumes; undefined when there are none. The lab unplugs nothing.
+ * Returns a running VMI's spec with the hotpluggable volumes newly added to its VM, as with KubeVirt's
+ * DeclarativeHotplugVolumes gate, or undefined if there are none. Unplugging is not supported.
  */
 export function planHotplug({ spec: { template } }: Vm, { spec, status }: Vmi): VmiSpec | undefined {
   const { volumes = [], domain } = spec;
@@ -120,7 +120,7 @@ export function planHotplug({ spec: { template } }: Vm, { spec, status }: Vmi): 
   return { ...spec, volumes: [...volumes, ...added], domain: { ...domain, devices } };
 }
 
-/** The instance of a VM: its own name, its template's everything, and the firmware identity that KubeVirt gave the VM. */
+/** Builds a VMI from the VM's name, template and KubeVirt-assigned firmware identity. */
 export function planInstance({ apiVersion, kind, metadata, spec: { template } }: Vm): object {
   return {
     apiVersion: "kubevirt.io/v1",

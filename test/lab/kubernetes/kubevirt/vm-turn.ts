@@ -1,4 +1,4 @@
-/** VirtualMachines: their instances and volumes come and go by the run strategy. */
+/** VirtualMachine reconciler: creates DataVolumes, and creates or deletes the VMI according to the run strategy. */
 import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject } from "../../../../src/platform/kube/kube-object.ts";
 import { type Caches } from "./controller.ts";

@@ -57,7 +57,7 @@ describe("the phase", () => {
   });
 });
 
-test("what was written is not written again, as the API server keeps it: without what is null in a list", () => {
+test("an unchanged status is not rewritten after the API server has dropped nulls in lists", () => {
   const observed = observe(aVmi("Running"), aPod("Running"), running);
   const status = planVmiStatus(observed);
   const kept = JSON.parse(JSON.stringify(status), (_, value: unknown) => value ?? undefined) as typeof status;

@@ -24,11 +24,11 @@ export type ClaimInfo = {
 export type ObservedVmi = {
   readonly vmi: Vmi;
   readonly pod: LauncherPod | undefined;
-  /** What the launcher said last. */
+  /** The launcher's last report. */
   readonly report: DomainReport | undefined;
   /** Why the last sync failed. */
   readonly trouble: string | undefined;
-  /** Of its volumes. */
+  /** Claims by volume name. */
   readonly claims: ReadonlyMap<string, ClaimInfo>;
   readonly now: string;
 };
@@ -45,7 +45,7 @@ export const isComputeRunning = ({ status }: LauncherPod): boolean =>
 const isDomainUp = (report: DomainReport | undefined): boolean =>
   report !== undefined && report.state !== "none" && report.state !== "ended";
 
-/** A VMI whose node is gone stays what it was: only a pod that is over, or is no more, ends it. */
+/** A VMI keeps its phase when its node is lost. Only a finished or deleted pod ends it. */
 export function decidePhase({ vmi, pod, report }: ObservedVmi): VmiPhase {
   const before = vmi.status?.phase ?? "Pending";
   if (isFinal(vmi)) {
@@ -64,7 +64,7 @@ export function decidePhase({ vmi, pod, report }: ObservedVmi): VmiPhase {
     : decideLivePhase(before, pod, report);
 }
 
-/** Never goes back: what was seen once may be out of sight only. */
+/** The phase never regresses, because the launcher may merely be unreachable. */
 function decideLivePhase(before: VmiPhase, pod: LauncherPod, report: DomainReport | undefined): VmiPhase {
   if (isDomainUp(report) || before === "Running") {
     return "Running";
@@ -96,7 +96,7 @@ export const decideUnpausedGate = ({ conditions = [] }: VmiStatus): "True" | "Fa
 const describeMachine = ({ report }: ObservedVmi): object =>
   report?.choices === undefined ? {} : { machine: { type: report.choices.machineType } };
 
-/** A launcher that is out of sight says nothing, and the address stays what it was. */
+/** Keeps the previous address while the launcher is unreachable. */
 function findMac({ vmi, report }: ObservedVmi, name: string, index: number): string | undefined {
   const before = vmi.status?.interfaces?.[index] as { readonly mac?: string } | undefined;
   return report?.choices?.macs[name] ?? before?.mac;
@@ -171,7 +171,7 @@ function decideScheduled({ pod }: ObservedVmi): Wanted | undefined {
     : undefined;
 }
 
-/** Of libvirt's reasons only these make a condition; a monitor's `stop` gives `unknown`. */
+/** Only these libvirt reasons produce a condition; a QMP `stop` gives `unknown`. */
 const pauses: Readonly<Record<string, readonly [reason: string, message: string]>> = {
   user: ["PausedByUser", "VMI was paused by user"],
   "starting up": ["PausedByUser", "VMI was paused by user"],
@@ -191,7 +191,7 @@ function decideSynchronized({ trouble }: ObservedVmi): Wanted | undefined {
     : { type: "Synchronized", status: "False", reason: "Synchronizing with the Domain failed.", message: trouble };
 }
 
-/** The time moves only with the status. */
+/** lastTransitionTime changes only with the status. */
 function keepTimes({ vmi, now }: ObservedVmi, wanted: Wanted): Condition {
   const before = vmi.status?.conditions?.find(({ type }) => type === wanted.type);
   const lastTransitionTime = before?.status === wanted.status ? (before.lastTransitionTime ?? now) : now;

@@ -1,4 +1,4 @@
-/** VMIs: their pods, their launchers, their status. */
+/** VMI reconciler: launcher pods, launcher connections and status. */
 import { createHash } from "node:crypto";
 import { type Cluster } from "../../../../src/platform/kube/cluster.ts";
 import { kindOf, type KubeObject, type ObjectRef } from "../../../../src/platform/kube/kube-object.ts";
@@ -51,7 +51,7 @@ export class VmiTurn {
   readonly #options: VmiTurnOptions;
   /** By the pod's uid. */
   readonly #links = new Map<string, LauncherLink>();
-  /** Why no pod could be made, by the VMI's uid. */
+  /** Pod creation errors, by VMI uid. */
   readonly #troubles = new Map<string, string>();
 
   constructor(options: VmiTurnOptions) {
@@ -76,7 +76,7 @@ export class VmiTurn {
     await link.send(command);
   }
 
-  /** What goes wrong with one VMI does not hold up the others. */
+  /** An error in one VMI does not block the others. */
   async take(): Promise<void> {
     const turns = this.#options.caches.vmis.list().map((vmi) => this.#takeOne(vmi));
     const failed = (await Promise.allSettled(turns)).find((result) => result.status === "rejected");
@@ -105,7 +105,7 @@ export class VmiTurn {
       .find((pod) => pod.metadata.labels?.["kubevirt.io/created-by"] === metadata.uid);
   }
 
-  /** The pod's name follows from the VMI, so two turns cannot make two. */
+  /** The pod's name is derived from the VMI, so repeated reconciles cannot create two pods. */
   async #createPod(vmi: Vmi): Promise<void> {
     const { cluster, caches, launcherImage, hasSeccomp } = this.#options;
     if (lacksHint(vmi)) {
@@ -129,7 +129,7 @@ export class VmiTurn {
     }
   }
 
-  /** Until its node says that the pod is over the VMI stays, however long the node is silent. */
+  /** Keeps the finalizer until the node reports that the pod has finished, however long the node is unreachable. */
   async #end(vmi: Vmi, pod: LauncherPod | undefined): Promise<void> {
     const { cluster } = this.#options;
     const others = (vmi.metadata.finalizers ?? []).filter((name) => name !== finalizer);
@@ -147,7 +147,7 @@ export class VmiTurn {
     }
   }
 
-  /** One that was made a moment ago; KubeVirt keeps count of those. */
+  /** Checks for a new pod that is not yet in the cache. KubeVirt uses controller expectations for this. */
   async #hasUnseenPod({ metadata }: Vmi): Promise<boolean> {
     const { items } = await this.#options.cluster.list(kindOf("v1", "Pod"), {
       namespace: metadata.namespace,
@@ -221,7 +221,7 @@ export class VmiTurn {
     );
   }
 
-  /** Writes what differs, and nothing when nothing does. */
+  /** Patches the status only if it has changed. */
   async #report(vmi: Vmi, pod: LauncherPod | undefined, link: LauncherLink | undefined): Promise<void> {
     const { cluster } = this.#options;
     const { report } = link ?? {};
@@ -245,7 +245,7 @@ export class VmiTurn {
     }
   }
 
-  /** What the pod's readiness waits for. */
+  /** Updates the pod's readiness gate. */
   async #reportGate(pod: LauncherPod, status: "True" | "False"): Promise<void> {
     const conditions = pod.status?.conditions ?? [];
     if (pod.spec.nodeName === undefined || conditions.find(({ type }) => type === unpausedGate)?.status === status) {
@@ -260,7 +260,7 @@ export class VmiTurn {
     await this.#options.cluster.patch(podRefOf(pod), patch, { subresource: "status" });
   }
 
-  /** Before that nobody knows of what mode they are. */
+  /** The volume modes are unknown until the claims exist. */
   #hasClaims(vmi: Vmi): boolean {
     const claims = this.#findClaims(vmi);
     return (vmi.spec.volumes ?? []).every((each) => claimNameOf(each) === undefined || claims.has(each.name));

@@ -1,4 +1,4 @@
-/** What of KubeVirt's objects the lab's launcher and controller read and write; everything else in them is left as it is. */
+/** Subset of KubeVirt's API that the lab's launcher and controller use. Other fields are left unchanged. */
 
 export type ObjectMeta = {
   readonly name: string;
@@ -53,7 +53,7 @@ export type VmiNetwork = {
   readonly multus?: { readonly networkName: string };
 };
 
-/** The same members as in KubeVirt, of which the lab knows these. */
+/** The volume sources that the lab supports. */
 export type VmiVolume = {
   readonly name: string;
   readonly persistentVolumeClaim?: { readonly claimName: string; readonly hotpluggable?: boolean };
@@ -167,7 +167,7 @@ export type HookSidecar = {
   readonly args?: readonly string[];
 };
 
-/** Where things are inside the compute container, as in KubeVirt. */
+/** Paths inside the compute container, as in KubeVirt. */
 export const podPaths = {
   private: "/var/run/kubevirt-private",
   libvirt: "/var/run/libvirt",
@@ -185,12 +185,12 @@ export const podPaths = {
 
 export const diskPathOf = (volume: string): string => `${podPaths.disks}/${volume}/disk.img`;
 export const hotplugPathOf = (volume: string): string => `${podPaths.hotplugDisks}/${volume}.img`;
-/** Of a claim of mode Block. */
+/** Device path of a Block-mode claim. */
 export const devicePathOf = (volume: string): string => `/dev/${volume}`;
 export const emptyDiskPathOf = (volume: string): string => `${podPaths.libvirt}/empty-disks/${volume}.qcow2`;
-/** What the guest writes to a containerDisk. */
+/** Writable overlay of a containerDisk. */
 export const overlayPathOf = (volume: string): string => `${podPaths.ephemeral}/disk-data/${volume}/disk.qcow2`;
-/** The image underneath; it has the number of its volume. */
+/** Backing image of a containerDisk, named by its volume index. */
 export const containerDiskPathOf = ({ volumes = [] }: VmiSpec, volume: string): string =>
   `${podPaths.containerDisks}/disk_${volumes.findIndex(({ name }) => name === volume)}.img`;
 export const cloudInitPathOf = ({ metadata: { namespace, name } }: Vmi): string =>
@@ -199,11 +199,11 @@ export const cloudInitPathOf = ({ metadata: { namespace, name } }: Vmi): string 
 export const claimNameOf = ({ persistentVolumeClaim, dataVolume }: VmiVolume): string | undefined =>
   persistentVolumeClaim?.claimName ?? dataVolume?.name;
 
-/** Such a volume is no part of the launcher's pod, so it can be added while the guest runs. */
+/** A hotpluggable volume is not part of the launcher's pod, so it can be added while the guest runs. */
 export const isHotpluggable = ({ persistentVolumeClaim, dataVolume }: VmiVolume): boolean =>
   (persistentVolumeClaim ?? dataVolume)?.hotpluggable === true;
 
-/** As the VMI's status says of the claim behind the volume. */
+/** Reads the claim's volume mode from the VMI's status. */
 export function isBlockVolume({ status }: Vmi, volume: string): boolean {
   type Status = { readonly name: string; readonly persistentVolumeClaimInfo?: { readonly volumeMode?: string } };
   const statuses = (status?.["volumeStatus"] ?? []) as readonly Status[];
@@ -226,12 +226,12 @@ const scale: Readonly<Record<string, number>> = {
 export function parseQuantity(text: string): number {
   const match = /^([0-9]+(?:[.][0-9]+)?)([kMGT]|[KMGT]i)?$/.exec(text);
   if (match === null) {
-    throw new RangeError(`${text} is no quantity of bytes`);
+    throw new RangeError(`${text} is not a byte quantity`);
   }
   return Math.ceil(Number(match[1]) * (scale[match[2] ?? ""] ?? 1));
 }
 
-/** The guest's memory: its own field, else what it requests. */
+/** Returns memory.guest, falling back to the memory request. */
 export function readMemoryBytes({ domain }: VmiSpec): number {
   const given = domain.memory?.guest ?? domain.resources?.requests?.["memory"];
   return parseQuantity(given ?? "128Mi");

@@ -23,7 +23,7 @@ export class HookSidecars {
     this.#sidecars = sidecars;
   }
 
-  /** Waits until as many sidecars answer as the pod has. */
+  /** Waits until all of the pod's sidecars respond. */
   static async collect(count: number, timeoutMs: number): Promise<HookSidecars> {
     const found = new Map<string, Sidecar>();
     const startedAtMs = performance.now();
@@ -72,7 +72,7 @@ export class HookSidecars {
   }
 }
 
-/** Every file in every sidecar's folder is taken for a socket; folders in them are not looked into. */
+/** Treats every file in a sidecar's directory as a socket, without recursing. */
 function listSocketPaths(): string[] {
   if (!existsSync(podPaths.hooks)) {
     return [];

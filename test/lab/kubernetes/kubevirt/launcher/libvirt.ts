@@ -17,7 +17,7 @@ cgroup_controllers = []
 remember_owner = 0
 `;
 
-/** What `virsh domstate --reason` says, such as `paused` and `user`. */
+/** Output of `virsh domstate --reason`, such as `paused` and `user`. */
 export type DomainState = { readonly state: string; readonly reason: string };
 
 /** Starts the daemon and waits until it answers. Debian has one daemon for all drivers; its socket gets KubeVirt's name too. */
@@ -36,14 +36,13 @@ export async function startLibvirt(): Promise<ChildProcess> {
 }
 
 /**
- * One virsh for all commands: a process for each would take the processors that guests on the same machine need, and KubeVirt's
- * launcher speaks to libvirt without one.
+ * Persistent virsh session. A process per command would take CPU time from the guests, and KubeVirt's launcher spawns none.
  */
 class Virsh {
   readonly #child: ChildProcessWithoutNullStreams;
   #said = "";
   #count = 0;
-  /** Commands come one after the other. */
+  /** Serializes commands. */
   #last: Promise<unknown> = Promise.resolve();
   #onSaid: (() => void) | undefined;
 
@@ -53,7 +52,7 @@ class Virsh {
       this.#said += part;
       this.#onSaid?.();
     });
-    this.#child.stdin.on("error", () => undefined); // It has ended, which is what whoever asks is told.
+    this.#child.stdin.on("error", () => undefined); // The exit is reported to the caller.
     this.#child.once("close", () => this.#onSaid?.());
   }
 
@@ -67,7 +66,7 @@ class Virsh {
     return answer;
   }
 
-  /** What is no terminal gets prompts and its own commands back, and `echo` ends without a new line. */
+  /** Without a terminal virsh echoes prompts and commands, and `echo` prints no newline. */
   async #ask(command: string): Promise<string> {
     this.#count += 1;
     const mark = `end-${this.#count}`;
@@ -90,7 +89,7 @@ class Virsh {
 
 let virsh: Virsh | undefined;
 
-/** One command of virsh; what it printed. Rejects with what it said when it failed. */
+/** Runs a virsh command and returns its output. Rejects with the output on failure. */
 export function runVirsh(...args: string[]): Promise<string> {
   if (virsh === undefined || virsh.hasEnded) {
     virsh = new Virsh();
@@ -98,7 +97,7 @@ export function runVirsh(...args: string[]): Promise<string> {
   return virsh.run(args);
 }
 
-/** Undefined when there is no such domain: it was never started, or it is over (domains of KubeVirt's are not kept). */
+/** Returns undefined if the domain was never started or has ended (KubeVirt does not retain domains). */
 export async function readDomainState(domain: string): Promise<DomainState | undefined> {
   try {
     const match = /^(.*?) \((.*)\)$/.exec(await runVirsh("domstate", domain, "--reason"));

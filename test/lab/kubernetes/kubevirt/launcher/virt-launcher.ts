@@ -1,19 +1,19 @@
 /**
- * virt-launcher of the lab: one domain of libvirt, started when it is told its VMI, and the pod ends with it.
+ * The lab's virt-launcher: starts one libvirt domain when it receives its VMI, and exits with that domain.
  *
  * usage: node virt-launcher.ts --name NAME --namespace NAMESPACE --uid UID --hook-sidecars COUNT [--qemu-timeout SECONDS]
  *                              [--plugin-socket PATH]...
  *
- * Where KubeVirt has gRPC on the command socket the lab has HTTP, for its controller, which is virt-handler as well:
+ * The command socket serves HTTP instead of KubeVirt's gRPC. Its client is the lab's controller, acting as virt-handler:
  *
- *   POST /sync          a VMI as JSON: prepares and starts the domain, once; later it plugs in new disks, and looks whether
- *                       the domain is paused (below)
+ *   POST /sync          a VMI as JSON: starts the domain; later calls hotplug disks and check for a pause (below)
  *   POST /unpause, /pause, /shutdown, /destroy, /reset
- *   GET  /events        the domain's state as lines of JSON, the present one first, until the end
+ *   GET  /events        streams the domain's state as JSON lines, starting with the current one
  *
- * Kept from KubeVirt because Twinrun has to live with it: a sync resumes a domain that is paused and was not paused by the
- * user or by `startStrategy: Paused`; an unpause by the user makes it forget that; OnDefineDomain may be called again on a
- * domain that carries the edit already (here for every second VMI, by its uid); the sidecars hear Shutdown when QEMU ended.
+ * KubeVirt behaviour that affects Twinrun is reproduced:
+ * - A sync resumes a paused domain, unless the user or `startStrategy: Paused` paused it. An unpause clears that exception.
+ * - OnDefineDomain may be called again on an already edited domain (here for every second VMI, by uid).
+ * - The sidecars receive Shutdown when QEMU exits.
  */
 import { rmSync } from "node:fs";
 import { mkdirSync, writeFileSync } from "node:fs";
@@ -58,7 +58,7 @@ class Launcher {
   /** The disks that the domain has, by their names. */
   #disks = new Set<string>();
   #graceMs = defaultGraceSeconds * 1_000;
-  /** Commands come one after the other. */
+  /** Serializes commands. */
   #last: Promise<unknown> = Promise.resolve();
   #isReading = false;
   #mustReadAgain = false;
@@ -118,7 +118,7 @@ class Launcher {
         await runVirsh("reset", domain);
         return;
       default:
-        throw new Error(`there is no command ${command}`);
+        throw new Error(`unknown command ${command}`);
     }
   }
 
@@ -171,7 +171,7 @@ class Launcher {
     this.#readState();
   }
 
-  /** An event of libvirt's. */
+  /** Receives a libvirt lifecycle event. */
   observe(event: string): void {
     say("lifecycle event", { event });
     const [kind = "", ...detail] = event.split(" ");
@@ -182,7 +182,7 @@ class Launcher {
     }
   }
 
-  /** Reads what is after the newest event, at most one read at a time. */
+  /** Reads the state after the latest event, one read at a time. */
   #readState(): void {
     this.#mustReadAgain = true;
     if (!this.#isReading) {
@@ -208,26 +208,26 @@ class Launcher {
     }
   }
 
-  /** QEMU is no more: tells everybody, and ends the pod. */
+  /** Notifies listeners and sidecars that QEMU has exited, and ends the pod. */
   async #end(detail: string): Promise<never> {
     this.#publish({ state: "ended", reason: detail });
     await this.#hooks.shutdown().catch((cause: unknown) => {
-      say("a sidecar did not take its Shutdown", { message: String(cause) });
+      say("sidecar Shutdown failed", { message: String(cause) });
     });
     await sleep(200); // The controller reads the last line.
     return process.exit(detail === "Shutdown" || detail === "Destroyed" ? 0 : 1);
   }
 
-  /** By the guest itself, if it is given time for that; then QEMU is told to end. As virt-handler does it (helperVmShutdown). */
+  /** Requests a guest shutdown and destroys the domain after the grace period, like virt-handler's helperVmShutdown. */
   async shutdown(): Promise<void> {
     if (!this.#isStarted) {
       await this.#end("Destroyed");
     }
     const endsAtMs = performance.now() + this.#graceMs;
     while (performance.now() < endsAtMs) {
-      // Again until the guest is down, for libvirt refuses while it stands still; the end of QEMU ends this process.
+      // Repeat, because libvirt refuses while the guest is paused. This process exits with QEMU.
       await runVirsh("shutdown", domain).catch((cause: unknown) => {
-        say("no shutdown", { message: String(cause) });
+        say("shutdown request failed", { message: String(cause) });
       });
       await sleep(Math.max(0, Math.min(shutdownAgainMs, endsAtMs - performance.now())));
     }
@@ -255,7 +255,7 @@ try {
   });
   launcher.listen();
   process.on("SIGTERM", () => {
-    say("asked to end");
+    say("received SIGTERM");
     void launcher.shutdown();
   });
   say("waiting for a VMI", { domain });

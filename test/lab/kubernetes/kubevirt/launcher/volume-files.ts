@@ -1,4 +1,4 @@
-/** The files of a VMI's disks that virt-launcher makes itself before it starts QEMU. */
+/** Disk files that virt-launcher creates before it starts QEMU. */
 import { execFileSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import {
@@ -64,14 +64,14 @@ function writeVolumeFile(vmi: Vmi, volume: VmiVolume): void {
   }
 }
 
-/** What virt-controller copied from the claim into the status. */
+/** Reads the claim size that virt-controller copied into the status. */
 function readClaimBytes(vmi: Vmi, name: string): number {
   const statuses = (vmi.status?.["volumeStatus"] ?? []) as readonly VolumeStatus[];
   const info = statuses.find((status) => status.name === name)?.persistentVolumeClaimInfo;
   return parseQuantity(info?.requests?.storage ?? "");
 }
 
-/** A disk that is there already stays as it is. */
+/** Leaves an existing disk unchanged. */
 function writeSparseFile(path: string, readBytes: () => number): void {
   if (existsSync(path)) {
     return;
