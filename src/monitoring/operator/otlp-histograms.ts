@@ -29,7 +29,7 @@ export class OtlpHistograms {
     const probes = (spec.probes ?? []).map((probe) => {
       const key = JSON.stringify(probe);
       const points = before?.get(key) ?? new Map<string, Point>();
-      for (const sample of samples.get(probe.name) ?? []) {
+      for (const sample of samples.get(probe.name)?.filter(({ isPending }) => isPending !== true) ?? []) {
         const named = nameSample(round, probe, sample);
         observe(points, { ...named, startMs: atMs - sample.ageMs }, sample.ms / 1_000);
       }

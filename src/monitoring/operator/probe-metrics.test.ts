@@ -71,3 +71,14 @@ test("the series of a removed probe and of a deleted guest end, and those of a n
   metrics.forget("shop", "orders");
   expect(new Set(read(metrics).map((line) => line.split(" ")[1]))).toEqual(new Set(["blog"]));
 });
+
+test("a request that is pending for several rounds is counted once, with its result", () => {
+  const metrics = new ProbeMetrics();
+  metrics.note(buildProbedRound([{ ...buildAnswer(1_000), isPending: true }]), slowedByDisk);
+  expect(read(metrics, "probe_success")).toEqual([]);
+  metrics.note(buildProbedRound([{ ...timedOutAnswer, isPending: true }]), slowedByDisk);
+  expect(read(metrics, "probe_success")).toEqual(["probe_success shop orders web 0"]);
+  metrics.note(buildProbedRound([buildAnswer(8_000)]), slowedByDisk);
+  expect(read(metrics, "probe_duration_seconds_sum")).toContain("probe_duration_seconds_sum shop orders web total 8");
+  expect(read(metrics, "probe_failures")).toEqual([]);
+});

@@ -95,7 +95,8 @@ export class ProbeMetrics {
 
   /** Returns whether the newest sample succeeded; undefined without samples. */
   #count(samples: readonly ProbeSample[], labels: MetricLabels): boolean | undefined {
-    for (const { ms, phases, failure } of samples) {
+    // A pending request is reported in every round, and once more when it ends.
+    for (const { ms, phases, failure } of samples.filter(({ isPending }) => isPending !== true)) {
       if (failure !== undefined) {
         this.#failures.add(1, { ...labels, code: failure.code });
         continue;
@@ -107,7 +108,9 @@ export class ProbeMetrics {
         }
       }
     }
-    const [newest] = samples.toSorted((one, other) => one.ageMs - other.ageMs);
+    const [newest] = samples
+      .filter(({ isPending, failure }) => isPending !== true || failure !== undefined)
+      .toSorted((one, other) => one.ageMs - other.ageMs);
     return newest && newest.failure === undefined;
   }
 }
