@@ -1,10 +1,10 @@
 /**
- * Keeps one authority: makes it once, makes its successor in time, publishes the bundle, issues what is signed by it.
+ * CA controller: creates a CA, rotates it in time, publishes the bundle and issues leaf certificates.
  *
- * A Secret that cert-manager made is used as it is: an authority (a Certificate with isCA) signs, and is never replaced here.
+ * Secrets managed by cert-manager are used unchanged: such a CA (a Certificate with isCA) signs, but is never rotated here.
  *
- * Two operators at once do no harm. The authority's Secret is created or replaced by resourceVersion only: whoever comes second
- * finds what the first one made. Certificates are applied whole, key and all: the last one counts.
+ * Concurrent operators are safe. The CA Secret is only created, or replaced by resourceVersion, so the loser of a race
+ * reads the winner's CA. A certificate is applied together with its key, and the last write wins.
  */
 import { type OwnerReference } from "../../api/object-meta.ts";
 import { planAuthority, planLeaf, type AuthorityState, type AuthorityTiming } from "./core/certificate-plan.ts";
@@ -33,17 +33,17 @@ import {
 
 export type AuthorityCluster = Pick<Cluster, "read" | "create" | "replace" | "apply">;
 
-/** A Secret with ca.crt, tls.crt and tls.key, good for client and server. */
+/** A Secret with ca.crt, tls.crt and tls.key, valid for client and server authentication. */
 export type LeafSecret = {
   readonly secret: string;
   readonly identity: PeerIdentity;
-  /** Names and addresses beside the identity, for programs that are not Twinrun's. */
+  /** Additional DNS names and IP addresses, for third-party clients. */
   readonly hosts?: readonly string[];
-  /** How long the certificate is good; that of the timing unless it is given. */
+  /** Defaults to the timing's `leafMs`. */
   readonly lifeMs?: number | undefined;
-  /** The namespace of the Secret; that of the authority unless it is given. */
+  /** Defaults to the CA's namespace. */
   readonly namespace?: string | undefined;
-  /** The Secret goes with the last of these. */
+  /** The Secret is garbage-collected with its last owner. */
   readonly owners?: readonly OwnerReference[] | undefined;
 };
 
@@ -56,11 +56,11 @@ export type CertificateTiming = AuthorityTiming & {
 export type AuthorityControllerOptions = {
   readonly namespace: string;
   readonly secret: string;
-  /** A ConfigMap with the bundle as ca.crt, for those who may read no Secret. */
+  /** A ConfigMap with the bundle as ca.crt, for clients without access to Secrets. */
   readonly configMap?: string | undefined;
-  /** They are appended to the bundle, wherever it is published. */
+  /** Lists the revocations to append to every published bundle. */
   readonly listRevocations?: (() => Promise<readonly Revocation[]>) | undefined;
-  /** Whether nobody but cert-manager makes the authority. */
+  /** If true, only cert-manager may create the CA. */
   readonly isOfCertManager?: boolean | undefined;
   readonly timing: CertificateTiming;
   readonly nowMs: () => number;
@@ -90,17 +90,17 @@ export class AuthorityController {
     this.#options = options;
   }
 
-  /** Undefined while there is no authority. */
+  /** Returns undefined until the CA exists. */
   async read(): Promise<Authority | undefined> {
     const secret = await this.#readSecret(this.#options.secret);
     return secret === undefined ? undefined : this.#decode(secret);
   }
 
-  /** Does what is due now, in steps of which each is whole. */
+  /** Reconciles the CA, the bundle and the leaves. Each step is atomic. */
   async keep(leaves: readonly LeafSecret[]): Promise<void> {
     const authority = (await this.#keepAuthority()) ?? (await this.read());
     if (authority === undefined) {
-      return; // Another process is making the authority; the next round finds it.
+      return; // Another process is creating the CA; the next reconcile finds it.
     }
     const bundle = await this.#buildBundle(authority);
     await this.#publish(bundle);
@@ -109,12 +109,12 @@ export class AuthorityController {
     }
   }
 
-  /** Keeps one certificate, and returns the uid of its Secret. Throws {@link AuthorityFailure} while there is no authority. */
+  /** Reconciles one certificate and returns the UID of its Secret. Throws {@link AuthorityFailure} until the CA exists. */
   async keepLeaf(leaf: LeafSecret): Promise<string> {
     const { secret } = this.#options;
     const authority = await this.read();
     if (authority === undefined) {
-      throw new AuthorityFailure({ code: "AuthorityMissing", secret }, `there is no authority in Secret ${secret} yet`);
+      throw new AuthorityFailure({ code: "AuthorityMissing", secret }, `Secret ${secret} contains no CA yet`);
     }
     return (await this.#keepLeaf(leaf, authority, await this.#buildBundle(authority))).metadata.uid ?? "";
   }
@@ -135,17 +135,17 @@ export class AuthorityController {
     if (action === "create") {
       this.#assertOwn(name);
     }
-    log.info({ secret: name, action }, "the authority changes");
+    log.info({ secret: name, action }, "updating the CA");
     if (action === "create") {
       return this.#store(await this.#makeFirst());
     }
-    const changed = await this.#change(present(authority, "an authority to change"), action);
+    const changed = await this.#change(present(authority, "a CA to update"), action);
     return this.#store(changed, secret?.metadata.resourceVersion);
   }
 
   #assertOwn(name: string): void {
     if (this.#options.isOfCertManager === true) {
-      const says = `cert-manager is to make Secret ${name}: kubectl describe certificates --namespace ${this.#options.namespace}`;
+      const says = `waiting for cert-manager to create Secret ${name}: kubectl describe certificates --namespace ${this.#options.namespace}`;
       throw new AuthorityFailure({ code: "AuthorityMissing", secret: name }, says);
     }
   }
@@ -165,7 +165,7 @@ export class AuthorityController {
     };
   }
 
-  /** A Secret of cert-manager does not contain earlier authorities, but the bundle that we published does. */
+  /** A cert-manager Secret does not contain previous CAs, so they are read from the published bundle. */
   async #decode(secret: SecretObject): Promise<Authority> {
     const authority = decodeAuthority(secret);
     if (!isOfCertManager(secret)) {
@@ -192,7 +192,7 @@ export class AuthorityController {
         const { current, next, previous } = authority;
         return {
           ...authority,
-          current: present(next, "a next authority"),
+          current: present(next, "the next CA"),
           next: undefined,
           previous: [current.facts, ...previous],
           signingSinceMs: this.#options.nowMs(),
@@ -205,10 +205,10 @@ export class AuthorityController {
 
   async #makePair(): Promise<AuthorityPair> {
     const seconds = Math.round(this.#options.timing.authorityMs / 1_000);
-    return present(pairOf(await makeAuthority(nameAuthority(), seconds)), "a pair that belongs together");
+    return present(pairOf(await makeAuthority(nameAuthority(), seconds)), "a matching certificate and key");
   }
 
-  /** Undefined if another process has stored an authority first. */
+  /** Returns undefined if another process stored a CA first. */
   async #store(authority: Authority, resourceVersion?: string): Promise<Authority | undefined> {
     const { namespace, secret: name } = this.#options;
     const secret = encodeAuthority(authority, { name, namespace }, resourceVersion);
@@ -272,7 +272,7 @@ export class AuthorityController {
     if (action === "none" && hasOwners(secret, leaf)) {
       return secret;
     }
-    log.info({ namespace, secret: leaf.secret, action }, "a certificate is renewed");
+    log.info({ namespace, secret: leaf.secret, action }, "renewing a certificate");
     const made = action === "issue" ? await this.#issue(leaf, authority) : pair;
     return this.#cluster.apply(encodeLeaf(leaf, { ...made, bundle, namespace }), fieldManager);
   }
@@ -292,11 +292,10 @@ export class AuthorityController {
 const hasOwners = ({ metadata: { ownerReferences = [] } }: SecretObject, { owners = [] }: LeafSecret): boolean =>
   owners.every(({ uid }) => ownerReferences.some((each) => each.uid === uid));
 
-/** Whether cert-manager makes and renews this Secret. */
 const isOfCertManager = ({ metadata: { annotations = {} } }: SecretObject): boolean =>
   annotations["cert-manager.io/certificate-name"] !== undefined;
 
-/** Annotation: whom a certificate was issued for. */
+/** Annotation with the identity and hosts that a certificate was issued for. */
 const wanted = "twinrun.dev/issued-for";
 
 const noSecret: SecretObject = { apiVersion: "v1", kind: "Secret", metadata: { name: "" } };

@@ -1,12 +1,12 @@
 /**
- * An authority as its Secret keeps it:
+ * Format of the CA Secret:
  *
- *   tls.crt, tls.key     the authority that signs
- *   next.crt, next.key   the one that will, while it is being announced
- *   ca.crt               the bundle to trust: the signing one first, then the next, then those that signed before
+ *   tls.crt, tls.key     the signing CA
+ *   next.crt, next.key   the next CA, while it is being announced
+ *   ca.crt               the trust bundle: the signing CA, then the next one, then previous ones
  *
- * annotation twinrun.dev/signing-since: when tls.crt began to sign; twinrun.dev/rotate-authority: a person wants another one
- * (with any value; taken away when that is announced).
+ * The annotation twinrun.dev/signing-since records when tls.crt began signing. twinrun.dev/rotate-authority, with any
+ * value, requests a rotation and is removed when the next CA is announced.
  */
 import { Failure } from "../../lib/failure.ts";
 import { type CertificateFacts, hasKey, readCertificate, readCertificates } from "../../platform/net/certificate.ts";
@@ -24,7 +24,7 @@ export type AuthorityPair = PemPair & { readonly facts: CertificateFacts };
 export type Authority = {
   readonly current: AuthorityPair;
   readonly next: AuthorityPair | undefined;
-  /** Authorities that are still trusted but do not sign any more. */
+  /** CAs that are still trusted but no longer sign. */
   readonly previous: readonly CertificateFacts[];
   readonly signingSinceMs: number;
   readonly isRotationAsked: boolean;
@@ -39,12 +39,12 @@ const signingSince = "twinrun.dev/signing-since";
 const rotate = "twinrun.dev/rotate-authority";
 export const MANAGED_LABELS = { "app.kubernetes.io/part-of": "twinrun", "app.kubernetes.io/component": "certificates" };
 
-/** Throws {@link AuthorityFailure}: what is damaged is not replaced, for every peer trusts what was there. */
+/** Throws {@link AuthorityFailure} for a corrupt Secret. It is not replaced, because every peer trusts the original CA. */
 export function decodeAuthority(secret: SecretObject): Authority {
   const { annotations = {} } = secret.metadata;
   const current = decodePair(secret, "tls");
   if (current === undefined) {
-    throw damaged(secret, "it has no tls.crt with its tls.key");
+    throw damaged(secret, "it has no matching tls.crt and tls.key");
   }
   const next = secret.data?.["next.crt"] === undefined ? undefined : decodePair(secret, "next");
   const known = [current.facts.id, next?.facts.id];
@@ -87,7 +87,7 @@ export function encodeBundle({ current, next, previous }: Authority): string {
   return [current.facts.pem, ...nextPem, ...previous.map(({ pem }) => pem)].map((pem) => `${pem.trim()}\n`).join("");
 }
 
-/** Undefined when certificate and key do not belong together. */
+/** Returns undefined if the certificate and key do not match. */
 export function pairOf({ certPem, keyPem }: PemPair): AuthorityPair | undefined {
   const facts = readCertificate(certPem);
   return facts === undefined || !hasKey(certPem, keyPem) ? undefined : { certPem, keyPem, facts };
@@ -108,6 +108,6 @@ export function encodeData(texts: Readonly<Record<string, string>>): Record<stri
 function damaged({ metadata: { namespace = "", name } }: SecretObject, what: string): AuthorityFailure {
   return new AuthorityFailure(
     { code: "AuthorityDamaged", secret: `${namespace}/${name}` },
-    `Secret ${namespace}/${name} cannot be used: ${what}; restore it from a backup, or delete it to have another authority made, which ends every connection that is not renewed`,
+    `Secret ${namespace}/${name} cannot be used: ${what}; restore it from a backup, or delete it to generate a new CA, which breaks connections until their certificates are renewed`,
   );
 }

@@ -1,21 +1,21 @@
 /**
- * The certificates of an installation: Twinrun's authority and what it issues, the authority of the chart's etcd where there is
- * one, and the nodes' certificates by request. For the leading operator alone; may end and begin at any moment.
+ * Certificate management for an installation: Twinrun's CA and its leaves, the CA of the optional bundled etcd, and
+ * signing of node certificates. Runs only on the leader, and can be stopped and started at any time.
  *
- *   Secret twinrun-ca             the authority with its key: only the operator may read it
- *   ConfigMap twinrun-ca          what everybody trusts (ca.crt), the signing authority first, and the revocations
+ *   Secret twinrun-ca             the CA with its key, readable only by the operator
+ *   ConfigMap twinrun-ca          the trust bundle (ca.crt), signing CA first, and the revocations
  *   Secret twinrun-quorum-tls     for the quorum's replicas
- *   Secret twinrun-operator-tls   for the operator, which API servers ask for screens of guests, and what else of the installation
- *                                 asks agents
- *   Secret twinrun-metrics-tls    for whoever reads figures, such as a Prometheus
- *   Secret twinrun-watchdog-tls   for the watchdog, where there is one
- *   Secret twinrun-vault-tls      for the vault of recovery points, where there is one; and one for each site that sends some: a
- *                                 person makes that Secret, with nothing in it, and takes what is in it then to the other site
- *   Secret twinrun-return-tls     for the couriers here, when they send a recovered guest back through that vault
+ *   Secret twinrun-operator-tls   for the operator, which serves VNC streams to API servers, and for other clients of agents
+ *   Secret twinrun-metrics-tls    for metrics scrapers such as Prometheus
+ *   Secret twinrun-watchdog-tls   for the watchdog, if enabled
+ *   Secret twinrun-vault-tls      for the vault, if enabled. Each source site also has a Secret, which an administrator
+ *                                 creates empty and copies to that site once it is populated
+ *   Secret twinrun-return-tls     for local couriers, during failback through that vault
  *   Secret twinrun-prober-tls     for the probers, in each namespace that has guests with probes; see prober-controller.ts
  *
- *   Secret twinrun-etcd-ca, twinrun-etcd-tls, twinrun-etcd-client-tls      the same for etcd, whose authority signs nothing else,
- *                                 so that a node's certificate opens no etcd. It is not rotated: etcd reads it only at its start.
+ * The Secrets twinrun-etcd-ca, twinrun-etcd-tls and twinrun-etcd-client-tls are the equivalents for etcd. Its CA signs
+ * nothing else, so a node certificate grants no access to etcd. It is not rotated, because etcd reads it only at
+ * startup.
  */
 import { RETURN_SECRET } from "../../api/recovery-return.ts";
 import { RETURN_POLICY } from "../../api/return-order.ts";
@@ -34,13 +34,11 @@ export type CertificatesOptions = {
   readonly namespace: string;
   /** The name of the agents' service account in that namespace. */
   readonly agentAccount?: string | undefined;
-  /** Whether the authorities are made and renewed by cert-manager, and not here. */
+  /** If true, cert-manager creates and renews the CAs. */
   readonly isOfCertManager?: boolean | undefined;
-  /** Whether the installation has a vault of recovery points. */
   readonly hasVault?: boolean | undefined;
-  /** Whether API servers ask the operator for the streams of guests, and so have to trust it. */
+  /** If true, API servers proxy guest streams to the operator and must trust it. */
   readonly servesStreams?: boolean | undefined;
-  /** Whether the installation has a watchdog. */
   readonly hasWatchdog?: boolean | undefined;
   readonly log: Log;
   readonly timing?: Partial<CertificateTiming & { readonly checkEveryMs: number }> | undefined;
@@ -53,9 +51,9 @@ export type CertificatesCluster = Pick<
 >;
 
 export type Certificates = {
-  /** Looks after the certificates now, as happens every minute anyway. Rejects if something could not be done. */
+  /** Reconciles now, in addition to once a minute. Rejects if any step fails. */
   keep(): Promise<void>;
-  /** Keeps a certificate of Twinrun's authority whose need comes and goes, and returns the uid of its Secret. */
+  /** Reconciles an on-demand certificate from Twinrun's CA and returns the UID of its Secret. */
   keepLeaf(leaf: LeafSecret): Promise<string>;
   stop(): Promise<void>;
 };
@@ -66,9 +64,9 @@ const AGENT_ACCOUNT = "twinrun-agent";
 const dayMs = 86_400_000;
 const defaultTiming = {
   authorityMs: 3_650 * dayMs,
-  /** A month may pass without an operator before the first certificate ends. */
+  /** The operator can be down for a month before the first certificate expires. */
   leafMs: 90 * dayMs,
-  /** Agents look for the bundle every few minutes; a node may be down for most of a day. */
+  /** Agents poll the bundle every few minutes; a node may be down for most of a day. */
   announceMs: dayMs,
   checkEveryMs: 60_000,
 } as const;
@@ -83,7 +81,7 @@ const listOwnLeaves = (namespace: string): readonly LeafSecret[] => [
   {
     secret: "twinrun-operator-tls",
     identity: { service: "operator", name: "twinrun" },
-    // API servers call it by its Service's name.
+    // API servers connect by the Service's name.
     hosts: [`twinrun-operator.${namespace}.svc`],
   },
   { secret: "twinrun-metrics-tls", identity: { service: "monitor", name: "twinrun" } },
@@ -101,7 +99,7 @@ export function startCertificates(cluster: CertificatesCluster, options: Certifi
     timing,
     listRevocations: () => listRevocations(cluster, namespace, log),
   });
-  // The authority is published nowhere, so no successor ever begins to sign.
+  // This CA has no published bundle, so a next CA is never promoted.
   const etcdTiming = { ...timing, authorityMs: etcdAuthorityMs };
   const ofEtcd = new AuthorityController(cluster, { ...shared, secret: "twinrun-etcd-ca", timing: etcdTiming });
   const requests = new NodeRequests(cluster, {
@@ -138,7 +136,7 @@ export function startCertificates(cluster: CertificatesCluster, options: Certifi
 
 type ServiceObject = KubeObject & { readonly spec?: { readonly clusterIP?: string } };
 
-/** Members are called by their Services' addresses. */
+/** Members are addressed through their Services. */
 async function listEtcdHosts(cluster: CertificatesCluster, namespace: string): Promise<string[]> {
   const labelSelector = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=etcd";
   const { items } = await cluster.list<ServiceObject>(kindOf("v1", "Service"), { namespace, labelSelector });
@@ -188,7 +186,7 @@ class KeepLoop {
     try {
       await this.keep();
     } catch (error) {
-      this.#log.error({ error }, "certificates cannot be looked after");
+      this.#log.error({ error }, "failed to reconcile certificates");
       pauseMs = Math.min(retryAfterMs, pauseMs);
     }
     if (!this.#isStopped) {

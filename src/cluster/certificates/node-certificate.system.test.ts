@@ -46,7 +46,7 @@ test("with a certificate on the disk a node needs neither API server nor operato
   (await TlsCredentials.open(certificate.files)).close();
 });
 
-test("one that has ended is used while there is no other", async () => {
+test("an expired certificate is used until it is replaced", async () => {
   await putCertificate("node-1");
   certificate = await ensureNodeCertificate(away, { ...options(), nowMs: () => Date.now() + 1e12 });
   expect(certificate.files.certPath).toContain(directory);
@@ -55,7 +55,7 @@ test("one that has ended is used while there is no other", async () => {
 test.each([
   { when: "there is none", put: () => Promise.resolve() },
   { when: "it is another node's", put: () => putCertificate("node-2") },
-])("$when: waits until told to stop", async ({ put }) => {
+])("$when: waits until aborted", async ({ put }) => {
   await put();
   const stopping = new AbortController();
   const waiting = ensureNodeCertificate(away, { ...options(), signal: stopping.signal, timing: { retryMsMin: 10 } });

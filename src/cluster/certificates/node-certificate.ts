@@ -1,12 +1,12 @@
 /**
- * The certificate of this node: its key is made here and never leaves, the operator signs it on request, and it is renewed at two
- * thirds of its life, some nodes a little earlier than others.
+ * Node certificate manager. The key is generated on the node and never leaves it. The operator signs the certificate,
+ * which is renewed at two thirds of its lifetime, with jitter.
  *
- * A certificate that is on the disk and still good is used at once: an agent starts without API server and operator. One that has
- * ended is used too while there is no other, for a peer that refuses it says so, and the guests run on.
+ * A valid certificate on disk is used immediately, so an agent can start without the API server or the operator. An
+ * expired one is also used until it is replaced: peers report that they reject it, and the guests keep running.
  *
- * The bundle of authorities is looked at every few minutes. Its first one signs; whoever has a certificate of another one asks
- * for a new one, which is how a rotation of the authority reaches the nodes.
+ * The CA bundle is polled every few minutes. Its first CA signs, and a node with a certificate from another CA requests
+ * a new one. This is how CA rotation reaches the nodes.
  */
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -25,7 +25,7 @@ import { type TlsFiles } from "../../lib/endpoint.ts";
 
 export type NodeCertificateOptions = {
   readonly node: string;
-  /** Kept over the agent's life and the node's boots; only root may read it. */
+  /** Persists across agent restarts and reboots. Readable only by root. */
   readonly directory: string;
   /** The namespace in which Twinrun is installed. */
   readonly namespace: string;
@@ -48,7 +48,7 @@ export type NodeCertificateTiming = {
 export type NodeCertificate = {
   /** The files to give to TlsCredentials, which reloads them after a renewal. */
   readonly files: TlsFiles;
-  /** Looks now; runs by itself every few minutes. Rejects with the reason why something could not be done. */
+  /** Checks now, in addition to the periodic check. Rejects if any step fails. */
   check(): Promise<void>;
   stop(): Promise<void>;
 };
@@ -101,7 +101,7 @@ class NodeCertificateKeeper implements NodeCertificate {
   readonly #stopping = new AbortController();
   readonly #signal: AbortSignal;
   readonly #nowMs: () => number;
-  /** How much earlier than others this node renews. */
+  /** Random offset of this node's renewal time. */
   readonly #early = Math.random();
   #checking: Promise<void> = Promise.resolve();
   #running: Promise<void> | undefined;
@@ -167,7 +167,7 @@ class NodeCertificateKeeper implements NodeCertificate {
       return true;
     } catch (error) {
       if (!(this.#signal as { readonly aborted: boolean }).aborted) {
-        this.#options.log.warn({ error }, "this node's certificate cannot be looked after now");
+        this.#options.log.warn({ error }, "failed to reconcile the node certificate");
       }
       return false;
     }
@@ -184,10 +184,10 @@ class NodeCertificateKeeper implements NodeCertificate {
       hasCurrentBundle: stored?.caPem === bundle,
     };
     const action = planLeaf(state, this.#nowMs(), this.#early);
-    // Before a certificate of a new authority, whoever shows one of it must be known.
+    // Trust peers with certificates from a new CA before requesting one.
     if (stored !== undefined && !state.hasCurrentBundle) {
       this.#directory.replace({ ...stored, caPem: bundle });
-      this.#options.log.info({}, "the trusted authorities or the revocations have changed");
+      this.#options.log.info({}, "the trusted CAs or the revocations have changed");
     }
     if (action === "issue") {
       const { certPem, keyPem } = await this.#request(bundle);
@@ -196,7 +196,7 @@ class NodeCertificateKeeper implements NodeCertificate {
     }
   }
 
-  /** What is there and speaks for this node, ended or not. */
+  /** Returns the stored certificate if it identifies this node, even if it has expired. */
   #readStored(): StoredCertificate | undefined {
     const stored = this.#directory.read();
     const identity = stored === undefined ? undefined : readCertificate(stored.certPem)?.identity;
@@ -204,7 +204,7 @@ class NodeCertificateKeeper implements NodeCertificate {
     return stored !== undefined && isOurs && hasKey(stored.certPem, stored.keyPem) ? stored : undefined;
   }
 
-  /** Nothing but certificates, in their order, and revocations. */
+  /** Returns only the bundle's certificates, in order, and revocations. */
   async #readBundle(): Promise<string> {
     const { namespace } = this.#options;
     const map = await this.#cluster.read<BundleMap>(
@@ -214,7 +214,7 @@ class NodeCertificateKeeper implements NodeCertificate {
     const published = map?.data?.["ca.crt"] ?? "";
     const certificates = readCertificates(published);
     if (certificates.length === 0) {
-      const says = `ConfigMap ${namespace}/${bundleName} has no certificate in ca.crt yet: the operator writes it; look whether it runs`;
+      const says = `ConfigMap ${namespace}/${bundleName} has no certificate in ca.crt yet: the operator writes it; check that it is running`;
       throw new NodeCertificateFailure({ code: "NoAuthority" }, says);
     }
     return certificates.map(({ pem }) => `${pem.trim()}\n`).join("") + encodeRevocations(readRevocations(published));
@@ -238,7 +238,7 @@ class NodeCertificateKeeper implements NodeCertificate {
     const certPem = await this.#awaitCertificate(name);
     const isGood = readCertificates(bundle).some(({ pem }) => isIssuedBy(certPem, pem)) && hasKey(certPem, keyPem);
     if (!isGood) {
-      const says = `what was signed for ${name} is not for our key, or of an authority that is not in ConfigMap ${bundleName}; trying again`;
+      const says = `the certificate issued for ${name} does not match the node's key, or its CA is not in ConfigMap ${bundleName}; retrying`;
       throw new NodeCertificateFailure({ code: "CertificateWrong", request: name }, says);
     }
     return { certPem, keyPem };
@@ -260,7 +260,7 @@ class NodeCertificateKeeper implements NodeCertificate {
       }
       await sleep(pollEveryMs, undefined, { signal: this.#signal });
     }
-    const says = `${name} was not answered within ${requestMs} ms: look whether the operator runs`;
+    const says = `${name} was not answered within ${requestMs} ms: check that the operator is running`;
     throw new NodeCertificateFailure({ code: "RequestUnanswered", request: name }, says);
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Approves and signs what agents ask for their nodes, by CertificateSigningRequests of the signer `twinrun.dev/node`, and
- * denies whatever else asks that signer. The rules are in cluster/certificates/core/certificate-request.ts.
+ * Signer for `twinrun.dev/node`: approves and signs the agents' CertificateSigningRequests and denies all others. The
+ * policy is in cluster/certificates/core/certificate-request.ts.
  */
 import { isTrue } from "../../api/conditions.ts";
 import {
@@ -41,7 +41,7 @@ export type RequestCluster = Pick<Cluster, "listPages" | "watch" | "putSubresour
 
 export type NodeRequestOptions = {
   readonly rules: RequestRules;
-  /** Resolves to undefined while there is no authority. */
+  /** Resolves to undefined until the CA exists. */
   readonly readAuthority: () => Promise<PemPair | undefined>;
   readonly log: Log;
 };
@@ -86,7 +86,7 @@ export class NodeRequests {
     await this.#running;
   }
 
-  /** Requests are settled one after the other, so that a flood of requests does not start a flood of openssl processes. */
+  /** Requests are processed sequentially, so that a flood of requests does not start a flood of openssl processes. */
   #work(): void {
     this.#running ??= this.#settleWaiting().finally(() => {
       this.#running = undefined;
@@ -122,10 +122,10 @@ export class NodeRequests {
       return await this.#step(request);
     } catch (error) {
       if (!hasKubeCode(error, "Conflict", "NotFound")) {
-        log.warn({ error, request: name }, "a node's certificate request waits");
+        log.warn({ error, request: name }, "failed to process a node certificate request; retrying");
         return false;
       }
-      return true; // It has changed or is gone, and we hear of that.
+      return true; // It was modified or deleted, which the watch reports.
     }
   }
 
@@ -198,7 +198,7 @@ function readProgress({ status = {} }: SigningRequest): RequestProgress {
 const explain = (verdict: RequestVerdict): { readonly reason: string; readonly message: string } =>
   verdict.tag === "refuse"
     ? { reason: verdict.reason, message: verdict.message }
-    : { reason: "AgentOfNode", message: `the agent of node ${verdict.node} asks for it` };
+    : { reason: "AgentOfNode", message: `requested by the agent of node ${verdict.node}` };
 
 async function judge(
   request: SigningRequest,

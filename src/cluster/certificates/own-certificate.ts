@@ -1,6 +1,6 @@
 /**
- * The operator's own certificate, for every replica of it: taken from the Secret that the leading one keeps, since a pod cannot
- * mount what it is to write itself first.
+ * The operator's own certificate. Every replica copies it from the Secret that the leader maintains, because a pod
+ * cannot mount a Secret that it has yet to create.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Cluster } from "../../platform/kube/cluster.ts";
@@ -25,7 +25,7 @@ const OWN_SECRET = "twinrun-operator-tls";
 const firstCheckEveryMs = 1_000;
 const laterCheckEveryMs = 60_000;
 
-/** Resolves when the files are there, and keeps them like the Secret until the signal is aborted; rejects only for that. */
+/** Resolves once the files exist and syncs them with the Secret until the signal aborts. Rejects only on abort. */
 export async function openOwnCertificate(
   cluster: Pick<Cluster, "read">,
   options: OwnCertificateOptions,
@@ -80,7 +80,7 @@ async function copySecret(
     return take(secret, directory);
   } catch (error) {
     if (!signal.aborted) {
-      log.warn({ error, secret: name }, "the operator's own certificate cannot be read now");
+      log.warn({ error, secret: name }, "failed to read the operator's certificate");
     }
     return false;
   }

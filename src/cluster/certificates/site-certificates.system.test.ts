@@ -1,4 +1,4 @@
-/** Credentials of another site, from the empty Secret that a person makes to the certificate that a vault takes. */
+/** Credentials of another site, from the empty Secret that a user creates to a certificate that a vault accepts. */
 import { expect, test } from "@jest/globals";
 import { SITE_LABEL, siteSecretName } from "../../api/site-credentials.ts";
 import { type KubeObject, type ObjectRef } from "../../platform/kube/kube-object.ts";
@@ -28,7 +28,7 @@ const cluster = {
 const addSecret = (name: string, site: string): Promise<KubeObject> =>
   store({ apiVersion: "v1", kind: "Secret", metadata: { name, labels: { [SITE_LABEL]: site } } });
 
-test("the operator fills it with a certificate of that site for a year, and leaves what names no site alone", async () => {
+test("the operator populates the Secret with a one-year site certificate and ignores invalid site names", async () => {
   await addSecret(siteSecretName("hamburg"), "hamburg");
   await addSecret("odd", "Not_A_Name");
   const keeper = new AuthorityController(cluster, {

@@ -1,6 +1,6 @@
 /**
- * Certificates of other sites, which send their recovery points to the vault here. They are carried there by people, so they last
- * long.
+ * Certificates for source sites that send recovery points to the local vault. They are copied manually, so they are
+ * long-lived.
  */
 import { SITE_LABEL } from "../../api/site-credentials.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";

@@ -24,7 +24,7 @@ const calm: AuthorityState = {
   isRotationAsked: false,
 };
 
-describe("an authority", () => {
+describe("a CA", () => {
   test.each<{ when: string; day: number; state: Partial<AuthorityState>; action: AuthorityAction }>([
     { when: "there is none", day: 0, state: { current: undefined }, action: "create" },
     { when: "it is young", day: 1_999, state: {}, action: "none" },

@@ -1,13 +1,12 @@
 /**
- * When authorities and certificates are made anew.
+ * Renewal schedule for CAs and certificates.
  *
- *   no authority --create--> signing --two thirds of its life, or asked for--> signing, next announced
- *                               ^                                                     |
- *                               +--------- everybody has heard of the next one -------+
+ *   no CA --create--> signing --two thirds of its lifetime, or on request--> signing, next announced
+ *                        ^                                                           |
+ *                        +--------------- all peers trust the next CA ---------------+
  *
- * An authority that is announced stands in the bundle everybody trusts, but signs nothing until each peer has had the time to
- * take the bundle up; that is why no connection fails in a rotation. One that has been replaced stays in the bundle until
- * whatever it signed has ended.
+ * An announced CA is in the trust bundle but signs nothing until every peer has had time to load the bundle, so
+ * rotation breaks no connection. A replaced CA stays in the bundle until all its certificates have expired.
  */
 import { isFromFuture } from "../../../lib/elapsed.ts";
 import { CERTIFICATE_WARNING_MS } from "../../../lib/certificate-expiry.ts";
@@ -15,28 +14,27 @@ import { CERTIFICATE_WARNING_MS } from "../../../lib/certificate-expiry.ts";
 export type Life = { readonly notBeforeMs: number; readonly notAfterMs: number };
 
 export type AuthorityTiming = {
-  /** How long a new authority is in the bundle before it signs for the first time. */
+  /** Time that a new CA spends in the bundle before it starts signing. */
   readonly announceMs: number;
-  /** The longest life of a certificate that the authority signs. */
+  /** Maximum lifetime of a certificate that the CA signs. */
   readonly leafMs: number;
 };
 
 export type AuthorityState = {
-  /** Undefined while there is no authority yet. */
+  /** Undefined until the CA exists. */
   readonly current: Life | undefined;
   readonly next: Life | undefined;
-  /** The published bundle holds the next one. */
   readonly isNextPublished: boolean;
-  /** When the current authority began to sign. */
+  /** Time at which the current CA began signing. */
   readonly signingSinceMs: number;
-  /** Whether an authority that was replaced is still trusted. */
+  /** True while a replaced CA is still trusted. */
   readonly hasPrevious: boolean;
   readonly isRotationAsked: boolean;
 };
 
 export type AuthorityAction = "create" | "announceNext" | "promoteNext" | "forgetPrevious" | "none";
 
-/** An authority that was created under a wrong clock is invalid once the clock is right. */
+/** A CA that was created under a wrong clock is invalid once the clock is right. */
 const isValid = ({ notBeforeMs, notAfterMs }: Life, nowMs: number): boolean =>
   !isFromFuture(notBeforeMs, nowMs) && nowMs < notAfterMs;
 
@@ -65,16 +63,15 @@ export function planAuthority(state: AuthorityState, nowMs: number, timing: Auth
 export type LeafState = {
   /** Undefined while there is no certificate that can be used. */
   readonly leaf: Life | undefined;
-  /** Whether the authority that signs now has issued the certificate. */
   readonly isOfCurrentAuthority: boolean;
-  /** Names and addresses are those that are wanted now. */
+  /** True if the certificate has the desired names and addresses. */
   readonly isAsWanted: boolean;
   readonly hasCurrentBundle: boolean;
 };
 
 export type LeafAction = "issue" | "replaceBundle" | "none";
 
-/** `early` in [0, 1): how much of the tenth of a life before the time is used, so that not all renew in the same moment. */
+/** `early` in [0, 1) advances renewal by up to a tenth of the lifetime, so that renewals are spread out. */
 export function planLeaf(state: LeafState, nowMs: number, early = 0): LeafAction {
   const { leaf } = state;
   if (leaf === undefined || !state.isOfCurrentAuthority || !state.isAsWanted || isDue(leaf, nowMs, early)) {
@@ -90,7 +87,7 @@ export function planLeaf(state: LeafState, nowMs: number, early = 0): LeafAction
 /** Renewal comes well before the warning, so that a warning always means that renewal has failed. */
 const RENEWAL_MS = CERTIFICATE_WARNING_MS + 5 * 86_400_000;
 
-/** A certificate is due at two thirds of its life, or earlier to stay ahead of the warning if it lives long enough for that. */
+/** A certificate is due at two thirds of its lifetime, or earlier to stay ahead of the warning if it lives long enough. */
 function isDue({ notBeforeMs, notAfterMs }: Life, nowMs: number, early = 0): boolean {
   const lifeMs = notAfterMs - notBeforeMs;
   const leftMs = Math.max(lifeMs / 3, lifeMs > 2 * RENEWAL_MS ? RENEWAL_MS : 0);

@@ -1,16 +1,16 @@
 /**
- * Whether a CertificateSigningRequest for `twinrun.dev/node` is signed: only for the agent's service account, and only for the
- * node that the API server itself names as that of the pod whose token was shown. So an agent, or whoever took its token, gets
- * no certificate but that of the node it runs on anyway.
+ * Approval policy for CertificateSigningRequests to `twinrun.dev/node`. Only the agent's service account qualifies, and
+ * only for the node that the API server associates with the pod's token. An agent, or anyone who steals its token, can
+ * therefore obtain only the certificate of that node.
  */
 
 export const NODE_SIGNER = "twinrun.dev/node";
-/** Under this name the API server (1.32 or newer) notes the node of a token that is bound to a pod. */
+/** Key under which the API server (1.32 or newer) records the node of a pod-bound token. */
 export const NODE_NAME_EXTRA = "authentication.kubernetes.io/node-name";
 export const NODE_CERTIFICATE_USAGES = ["digital signature", "client auth", "server auth"] as const;
 const REQUEST_LENGTH_MAX = 4_096;
 
-/** Who made the request, as the API server noted it. */
+/** The requester, as recorded by the API server. */
 export type NodeRequest = {
   readonly username: string;
   /** Values of {@link NODE_NAME_EXTRA}. */
@@ -29,7 +29,7 @@ export type RequestContent = {
 
 export type RequestRules = { readonly agentUser: string; readonly secondsMax: number };
 
-/** `reason` stands in the condition Denied. */
+/** `reason` appears in the Denied condition. */
 export type CertificateRefusal = { readonly tag: "refuse"; readonly reason: RefusalReason; readonly message: string };
 export type RefusalReason =
   /** The request was not made by the agent's service account. */
@@ -41,7 +41,7 @@ export type RefusalReason =
   /** The request is about another node, or about more than one name. */
   | "ForeignNode";
 
-/** Judges the requester alone, so that the content of a stranger's request need not be read. */
+/** Checks only the requester, so that unauthorized requests are never parsed. */
 export function decideRequester(
   request: NodeRequest,
   { agentUser }: RequestRules,
@@ -51,11 +51,14 @@ export function decideRequester(
     return refuse("ForeignAccount", `${request.username} is not ${agentUser}`);
   }
   if (node === undefined || others.length > 0) {
-    const says = `the token names no node: it must be that of a pod, and the API server 1.32 or newer`;
+    const says = `the token identifies no node: a pod-bound token and Kubernetes 1.32 or newer are required`;
     return refuse("NodeUnknown", says);
   }
   if (request.requestLength > REQUEST_LENGTH_MAX) {
-    return refuse("NotANodeRequest", `it has ${request.requestLength} bytes, where ${REQUEST_LENGTH_MAX} will do`);
+    return refuse(
+      "NotANodeRequest",
+      `the request has ${request.requestLength} bytes; the limit is ${REQUEST_LENGTH_MAX}`,
+    );
   }
   const wanted: readonly string[] = NODE_CERTIFICATE_USAGES;
   if (request.usages.length !== wanted.length || !wanted.every((usage) => request.usages.includes(usage))) {
@@ -77,14 +80,14 @@ export function decideRequest(
     return requester;
   }
   if (content?.isSigned !== true) {
-    return refuse("NotANodeRequest", "it is no PKCS #10 request that its own key has signed");
+    return refuse("NotANodeRequest", "not a PKCS #10 request signed by its own key");
   }
   if (content.key !== "EC prime256v1") {
     return refuse("NotANodeRequest", `its key is ${content.key} and not EC prime256v1`);
   }
   if (content.subjectAltName !== `URI:${nodeUri}`) {
     const asked = content.subjectAltName.slice(0, 300);
-    return refuse("ForeignNode", `it asks for "${asked}" where the token is good for "URI:${nodeUri}" alone`);
+    return refuse("ForeignNode", `it requests "${asked}", but the token is valid only for "URI:${nodeUri}"`);
   }
   const seconds = Math.min(request.expirationSeconds ?? rules.secondsMax, rules.secondsMax);
   return { tag: "sign", node: requester.node, seconds };
@@ -98,7 +101,7 @@ export type RequestProgress = {
 
 export type RequestAction = "none" | "approve" | "sign" | "deny" | "fail";
 
-/** Plans one step. A request that a person approved by hand is not signed because of that: it fails. */
+/** Plans one step. Manual approval does not override the policy: such a request fails. */
 export function planRequest({ isApproved, isSettled }: RequestProgress, verdict: RequestVerdict): RequestAction {
   if (isSettled) {
     return "none";
