@@ -30,7 +30,7 @@ function buildSeen(difference: Partial<SeenFault> = {}): SeenFault {
   };
 }
 
-/** With the times at which the component failed, each repaired at once. */
+/** Builds a fault from its failure times, each followed by an immediate repair. */
 const failedAt = (seconds: readonly number[], difference: Partial<SeenFault> = {}): SeenFault =>
   buildSeen({
     state: "InService",
@@ -75,7 +75,7 @@ function merge(previous: readonly FaultStatus[], given: Given): readonly FaultSt
 }
 
 describe("a component", () => {
-  test("is out of service while its agent says so, and in service afterwards", () => {
+  test("is out of service while its agent reports the fault, and in service afterwards", () => {
     const out = merge([], { a: { seen: [buildSeen()] } });
     expect(out).toMatchObject([{ node: "node-a", state: "OutOfService", count: 1 }]);
     const back = merge(out, { a: { seen: [buildSeen({ state: "InService", repairedAt: at(30) })] } });
@@ -102,13 +102,13 @@ describe("a component", () => {
     expect(merge([], { a: { seen: [failedAt([0, 1_800, 3_600])] } })).toMatchObject([{ state: "InService" }]);
   });
 
-  test("is isolated by all the ways in which it failed together, and by another number where that is asked for", () => {
+  test("is isolated by the sum of all its faults, with a configurable limit", () => {
     const seen = [failedAt([0, 100]), failedAt([200], { code: "DiskSlow" })];
     expect(merge([], { a: { seen } })).toMatchObject([{ code: "DiskSlow", state: "Isolated" }, { state: "InService" }]);
     expect(merge([], { a: { seen }, limit: 4 })).toMatchObject([{ state: "InService" }, { state: "InService" }]);
   });
 
-  test("that is cleared while it is out of service is still out of service, and counts anew", () => {
+  test("that is cleared while it is out of service is still out of service, and its count restarts", () => {
     const seen = [failedAt([0, 100, 200], { state: "OutOfService", repairedAt: undefined })];
     const isolated = merge([], { a: { seen } });
     const cleared = merge(isolated, { a: { seen }, clear: "all", seconds: 300 });
@@ -117,7 +117,7 @@ describe("a component", () => {
     expect(merge(cleared, { a: { seen: again }, seconds: 401 })).toMatchObject([{ state: "InService", count: 4 }]);
   });
 
-  test("asked for again a clearance changes nothing more", () => {
+  test("is unchanged by a repeated request to clear it", () => {
     const seen = [failedAt([0, 100, 200])];
     const cleared = merge(merge([], { a: { seen } }), { a: { seen }, clear: "all", seconds: 300 });
     expect(merge(cleared, { a: { seen }, clear: "all", seconds: 305 })).toEqual(cleared);
@@ -127,7 +127,7 @@ describe("a component", () => {
 describe("a record outlives", () => {
   const known = merge([], { a: { seen: [failedAt([0, 600], { count: 7 })] } });
 
-  test("the memory of its agent: what that counts from now on is added", () => {
+  test("its agent's records: new occurrences are added", () => {
     expect(merge(known, {})).toMatchObject([{ state: "InService", count: 7 }]);
     const afresh = [failedAt([900], { firstAt: at(900) })];
     const again = merge(known, { a: { seen: afresh } });
@@ -167,7 +167,7 @@ describe("a node", () => {
     incidents: [at(5)],
   });
 
-  test("that its peer does not hear, and Kubernetes holds for lost, failed once", () => {
+  test("that is both unreachable from its peer and NotReady has one incident", () => {
     const first = merge([], { b: { seen: [silent] } });
     const both = merge(first, { a: { seen: undefined, lostSinceMs: startMs + 40_000 }, b: { seen: [silent] } });
     expect(both.map(({ code, incidents }) => [code, incidents])).toEqual([
@@ -182,7 +182,7 @@ describe("a node", () => {
     ]);
   });
 
-  test("that somebody cordoned may come and go as often as he likes, but its disks may not", () => {
+  test("that is cordoned may go down repeatedly, but its disks may not", () => {
     const restarted = failedAt([0, 100, 200], { component: "host", code: "HostSilent" });
     const cordoned = merge([], { a: { isCordoned: true }, b: { seen: [restarted] }, seconds: 210 });
     expect(cordoned).toMatchObject([{ state: "InService", clearedAt: at(210) }]);
@@ -206,14 +206,14 @@ describe("a node", () => {
     expect(after[0]).toMatchObject({ code: "HostSilent", state: "OutOfService" });
   });
 
-  test("that is gone altogether is lost since it was missed first", () => {
+  test("that was deleted counts as lost since that was first observed", () => {
     const first = merge([], { a: { seen: undefined, lostSinceMs: 0 }, seconds: 60 });
     expect(first).toMatchObject([{ code: "NodeAway", firstAt: at(60), incidents: [at(60)], count: 1 }]);
     expect(merge(first, { a: { seen: undefined, lostSinceMs: 0 }, seconds: 90 })).toEqual(first);
   });
 });
 
-test("of too many records those stay that are isolated or out of service, then the latest", () => {
+test("over the limit, isolated and out-of-service records are retained first, then the latest", () => {
   const seen = Array.from({ length: 40 }, (_, index) =>
     failedAt([index], {
       component: `disk/d${index}`,
@@ -225,7 +225,7 @@ test("of too many records those stay that are isolated or out of service, then t
   expect(kept.slice(0, 3).map(({ component }) => component)).toEqual(["disk/d1", "disk/d0", "disk/d39"]);
 });
 
-describe("what is isolated", () => {
+describe("isolation", () => {
   const isolate = (component: string, node = "node-a"): FaultStatus => ({
     ...failedAt([0]),
     node,
@@ -248,7 +248,7 @@ describe("what is isolated", () => {
     expect(listIsolatedNodes(faults).has("node-a")).toBe(isNode);
   });
 
-  test("of links is named as the links are", () => {
+  test("lists links by name", () => {
     expect(
       listIsolatedLinks([isolate("link/fast"), isolate("disk/fast"), { ...isolate("link/slow"), state: "InService" }]),
     ).toEqual(["fast"]);
@@ -262,7 +262,7 @@ describe("what is isolated", () => {
     ["node-b/disk/system", false],
     ["disk", false],
     ["system", false],
-  ])("is meant by %s: %s", (clear, isMeant) => {
+  ])("is matched by %s: %s", (clear, isMeant) => {
     expect(isMeantBy(clear, isolate("disk/system"))).toBe(isMeant);
   });
 });

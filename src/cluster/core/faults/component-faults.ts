@@ -1,16 +1,15 @@
 /**
- * What has failed of a guest, put together from what its agents have seen and what Kubernetes says of their nodes, and which of
- * it may not be used any more.
+ * Fault aggregation and isolation for a guest, based on agent reports and node status.
  *
- *   OutOfService <----> InService        as the agents say
+ *   OutOfService <----> InService        as reported by the agents
  *         \               /
- *          +--> Isolated +               by the last of several incidents within an hour; ends when a person clears it
+ *          +--> Isolated +               after several incidents within an hour, until a user clears it
  *
- * A component that fails again and again does more harm than one that is away: each return costs a whole copy, and protection that
- * lasts until the next time. It stays out until somebody has looked at it. Nothing is taken from a guest by that: whoever runs it
- * goes on, and a standby that is in sync remains one; only a new copy is not made there.
+ * A flapping component does more harm than an absent one: each recovery costs a full resync and protects only until the
+ * next failure. Isolation only prevents a new resync to the node. A primary keeps running, and a standby that is in
+ * sync remains one.
  *
- * Records outlive what they were made from: an agent that lost its own, a node that is no side any more, an operator that died.
+ * Records survive the loss of an agent's records, the replacement of a side, and an operator crash.
  */
 import { type FaultStatus, type SeenFault } from "../../../api/fault.ts";
 import { FAULTS } from "./fault-catalogue.ts";
@@ -22,9 +21,9 @@ export type FaultSide = {
   readonly node: string;
   /** The faults that the node's agent reports; undefined if it has never reported or does not answer now. */
   readonly seen: readonly SeenFault[] | undefined;
-  /** Since when Kubernetes counts the node as lost, if that lasts longer than a restart takes; undefined otherwise. */
+  /** Time since which the node has been NotReady, if for longer than a restart takes. */
   readonly lostSinceMs: number | undefined;
-  /** A person has cordoned the node: if the node or its agent goes away now, that is no fault. */
+  /** On a cordoned node, loss of the node or its agent is not a fault. */
   readonly isCordoned: boolean;
   /** The node is in maintenance, so its absence is no fault. */
   readonly isMaintained: boolean;
@@ -33,11 +32,11 @@ export type FaultSide = {
 export type FaultsInput = {
   readonly previous: readonly FaultStatus[];
   readonly sides: readonly FaultSide[];
-  /** Nodes that are no sides any more, but there and ready. */
+  /** Checks the readiness of a node that no longer hosts a side. */
   readonly isReady: (node: string) => boolean;
   /** A component that goes out of service this often within an hour is isolated. */
   readonly limit: number;
-  /** What a person asks to clear: a component, a node, both as NODE/COMPONENT, or `all`. */
+  /** The user's request to clear faults: a component, a node, NODE/COMPONENT, or `all`. */
   readonly clear: string | undefined;
   readonly nowMs: number;
 };
@@ -65,7 +64,7 @@ function listSeen({ sides }: FaultsInput): readonly SeenFault[] {
   return all.filter((record) => findSame(all, record) === record);
 }
 
-/** Nodes that Kubernetes holds for lost, as records; those that are back are settled with the rest. */
+/** Builds records for NotReady nodes. Recovered nodes are resolved with the other unreported faults. */
 function listLost({ sides, previous, nowMs }: FaultsInput): readonly SeenFault[] {
   return sides.flatMap(({ node, lostSinceMs }) => {
     // If the node does not exist any more, the time of its loss is not known.
@@ -81,7 +80,7 @@ function encodeLost(node: string, lostAt: string, previous: readonly FaultStatus
     (each) => each.node === node && each.component === "host" && each.repairedAt === undefined,
   );
   const { done, remedy } = FAULTS.NodeAway;
-  const text = { message: `Kubernetes holds ${node} for lost`, done, remedy };
+  const text = { message: `node ${node} is NotReady`, done, remedy };
   if (known !== undefined && isSameLoss(known, lostAt)) {
     const { firstAt, lastAt, count } = known;
     return { ...identity, ...text, state: "OutOfService", firstAt, lastAt, count, incidents: [] };
@@ -107,26 +106,26 @@ function mergeSeen(known: FaultStatus | undefined, seen: SeenFault): FaultStatus
   return { ...seen, firstAt, count, incidents, ...(clearedAt === undefined ? {} : { clearedAt }) };
 }
 
-/** The last hour before the newest: what is older has no weight any more, and nothing changes while nothing happens. */
+/** Retains the hour before the newest incident, so that the result does not change merely because time passes. */
 function keepRecent(incidents: readonly string[]): string[] {
   const sorted = [...new Set(incidents)].toSorted(compareTimes);
   const newestMs = Date.parse(sorted.at(-1) ?? "");
   return sorted.filter((at) => newestMs - Date.parse(at) < INCIDENT_WINDOW_MS).slice(-INCIDENTS_MAX);
 }
 
-/** Settles a record that no agent reports any more. */
+/** Resolves a record that no agent reports any more. */
 function settleUnseen(record: FaultStatus, { sides, isReady, nowMs }: FaultsInput): readonly FaultStatus[] {
   const { node, state, repairedAt } = record;
   const own = sides.find((side) => side.node === node);
   if (own === undefined && !isOfNode(record) && state !== "Isolated") {
-    return []; // Nobody will ever know whether it works.
+    return []; // No agent will ever report its recovery.
   }
   const isDone =
     repairedAt !== undefined || (own === undefined ? isOfNode(record) && isReady(node) : isBack(record, own, sides));
   return [isDone ? { ...record, state: "InService", repairedAt: repairedAt ?? encodeTime(nowMs) } : record];
 }
 
-/** Whether the component works again: the agent that would see the fault does not report it any more. */
+/** A component has recovered once the agent that would detect the fault no longer reports it. */
 function isBack(record: FaultStatus, own: FaultSide, sides: readonly FaultSide[]): boolean {
   if (record.code === "NodeAway") {
     return own.lostSinceMs === undefined;
@@ -134,7 +133,6 @@ function isBack(record: FaultStatus, own: FaultSide, sides: readonly FaultSide[]
   return sides.some((side) => (side === own) !== isOfNode(record) && side.seen !== undefined);
 }
 
-/** Whether a request to clear faults includes this component. */
 export const isMeantBy = (clear: string, { node, component }: Pick<FaultStatus, "node" | "component">): boolean =>
   clear === "all" || clear === component || clear === node || clear === `${node}/${component}`;
 
@@ -164,7 +162,7 @@ const isOfNode = ({ component }: FaultStatus): boolean => component === "host" |
 
 const hasWeight = (record: FaultStatus): boolean => record.state === "Isolated" || listWeighty(record).length > 0;
 
-/** Incidents that nobody has cleared or meant. */
+/** Lists incidents that were neither cleared nor planned. */
 export const listWeighty = ({ incidents, clearedAt }: FaultStatus): readonly string[] =>
   incidents.filter((at) => clearedAt === undefined || compareTimes(at, clearedAt) > 0);
 
@@ -197,24 +195,24 @@ function limitFaults(records: readonly FaultStatus[]): readonly FaultStatus[] {
 /** Times are compared as numbers, because an agent and a server may write the same time differently. */
 const compareTimes = (one: string, other: string): number => Date.parse(one) - Date.parse(other);
 
-/** Components whose isolation keeps a new copy of the guest off their node; a link's and an uplink's do not. */
+/** Components whose isolation blocks a resync to their node. Links and uplinks do not. */
 const KEEPS_OUT = /^(host|agent|engine|qemu|memory|disk\/.*)$/;
 
-/** Why no new copy is made on a node; undefined when one may be. */
+/** Finds the isolated component that blocks a resync to a node, if any. */
 export function findIsolation(faults: readonly FaultStatus[], node: string): FaultStatus | undefined {
   return faults.find(
     (record) => record.node === node && record.state === "Isolated" && KEEPS_OUT.test(record.component),
   );
 }
 
-/** Lists nodes on which no guest should be placed anew, because a component that all guests share is isolated. */
+/** Lists nodes that are excluded from new placements, because a component that all guests share is isolated. */
 export function listIsolatedNodes(faults: readonly FaultStatus[]): ReadonlySet<string> {
   const isWhole = (component: string): boolean => /^(host|agent|uplink\/.*)$/.test(component);
   const isolated = faults.filter(({ component, state }) => state === "Isolated" && isWhole(component));
   return new Set(isolated.map(({ node }) => node));
 }
 
-/** Links that are not to be used, by name, while there is another. */
+/** Lists the names of links to avoid while another link is available. */
 export function listIsolatedLinks(faults: readonly FaultStatus[]): readonly string[] {
   return faults
     .filter(({ component, state }) => state === "Isolated" && component.startsWith("link/"))

@@ -106,7 +106,7 @@ describe("a fault", () => {
   });
 });
 
-describe("what is told of a change", () => {
+describe("the effects of a change", () => {
   test.each<[string, readonly FaultRecord[], FaultEvent, readonly string[]]>([
     ["a first fault", [], failed(), ["outOfService"]],
     ["the same again", follow([[0, failed()]]), failed(), ["countedAgain"]],
@@ -131,7 +131,7 @@ describe("what is told of a change", () => {
   });
 });
 
-test("of too many records the one goes that has been repaired for longest, never one that is open before one that is not", () => {
+test("over the limit, the oldest repaired record is evicted before any open one", () => {
   const records = Array.from({ length: FAULTS_MAX }, (_, index) => index).reduce<readonly FaultRecord[]>(
     (known, index) => {
       const component = `disk/d${index}` as const;
@@ -189,7 +189,7 @@ describe("by what its engine reports", () => {
     expect(listRepairs(records, seen)).toEqual(isRepaired ? [{ tag: "repaired", ...disk, code }] : []);
   });
 
-  test("what was seen of a node is forgotten when another takes its place: it is not watched any more", () => {
+  test("records of a replaced node are dropped, because it is no longer monitored", () => {
     const silent: FaultEvent = {
       tag: "faulted",
       node: "node-b",
@@ -205,7 +205,7 @@ describe("by what its engine reports", () => {
     expect(forgetOthers(records, ["node-a", "node-c"])).toMatchObject([{ component: "disk/system" }]);
   });
 
-  test("an uplink that the node has no more is no fault, whoever saw it go down", () => {
+  test("the fault of a removed uplink is resolved, regardless of who reported it", () => {
     const down: FaultEvent = {
       tag: "faulted",
       node: "node-a",
@@ -220,7 +220,7 @@ describe("by what its engine reports", () => {
     expect(listFormerUplinks(records, { node, uplinks: [] })).toEqual([repaired]);
   });
 
-  test("nothing is said of another node's components", () => {
+  test("no repairs are reported for another node's components", () => {
     const records = follow([[0, failed()]]);
     expect(listRepairs(records, { node: "node-b", report: buildReport(), nowMs: startMs + 60_000 })).toEqual([]);
   });

@@ -1,14 +1,13 @@
 /**
- * What has failed of a guest's side, as far as the agent of one node has seen it: one record for each way in which a component
- * failed.
+ * Fault log of one agent for one guest, with one record per component and fault code.
  *
  *   no record --faulted--> OutOfService --repaired--> InService --faulted--> OutOfService
  *
- * A fault of a component that is out of service already belongs to the same incident: it is counted, but only incidents tell how
- * often the component fails. Whether one that fails again and again may be used any more is for the operator to decide, who sees
- * both sides and is asked by people (component-faults.ts).
+ * A fault of a component that is already out of service is counted, but belongs to the same incident. Only incidents
+ * measure how often a component fails. Isolation is decided by the operator, which sees both sides and receives user
+ * requests (component-faults.ts).
  *
- * There are at most {@link FAULTS_MAX} records: of more the one that has been in service for longest goes.
+ * Beyond {@link FAULTS_MAX} records, the one that has been in service longest is evicted.
  */
 import { isTrue } from "../../../api/conditions.ts";
 import { type EngineReport } from "../../../replication/core/assignment.ts";
@@ -38,7 +37,7 @@ export type FaultEvent =
   | ({ readonly tag: "faulted"; readonly node: string } & Fault)
   | ({ readonly tag: "repaired"; readonly node: string } & Repair);
 
-/** What changed, for the log and the metrics. */
+/** A change to report in the log and the metrics. */
 export type FaultEffect = {
   readonly tag: "outOfService" | "countedAgain" | "backInService";
   readonly record: FaultRecord;
@@ -50,7 +49,7 @@ export const FAULTS_MAX = 16;
 export const INCIDENT_WINDOW_MS = 3_600_000;
 export const INCIDENTS_MAX = 16;
 const MESSAGE_MAX = 1_024;
-/** A component that works again has to do so for this long: what flaps is one incident. */
+/** Time that a recovered component must stay healthy, so that flapping counts as one incident. */
 export const SETTLE_MS = 10_000;
 
 export function stepFaults(records: readonly FaultRecord[], event: FaultEvent, nowMs: number): FaultStep {
@@ -140,7 +139,7 @@ export function listRepairs(
     });
 }
 
-/** Codes of another version, read from a file, end when they are told to. */
+/** Unknown codes, stored by another release, end only with an explicit repair. */
 const endOf = (code: string): (typeof FAULTS)[FaultCode]["endsWith"] =>
   (FAULTS as Readonly<Record<string, (typeof FAULTS)[FaultCode] | undefined>>)[code]?.endsWith ?? "told";
 
@@ -157,8 +156,8 @@ const isWorking = ({ role, state }: EngineReport): boolean =>
   (role === "primary" || role === "standby") && !IDLE_STATES.has(state);
 
 /**
- * Without what was seen of nodes that are no side of the guest any more: nobody here watches them, so it would never
- * end. Whether such a node is there again the cluster knows.
+ * Drops the records of nodes that no longer host a side. This agent no longer monitors them, so their faults would
+ * never end. The operator tracks their recovery.
  */
 export function forgetOthers(records: readonly FaultRecord[], sides: readonly string[]): readonly FaultRecord[] {
   return records.filter(({ node }) => sides.includes(node));

@@ -1,4 +1,4 @@
-/** For each kind of fault of hardware: whether it predicts a loss, and what a person should do. And how such faults are shown. */
+/** Hardware fault catalogue, with each fault's severity and remedy, and formatting of hardware faults. */
 import type { FaultStatus } from "../../../api/fault.ts";
 import { HARDWARE_FAULTS_MAX, type HardwareFault } from "../../../api/hardware-fault.ts";
 
@@ -7,34 +7,34 @@ const needingPerson = (remedy: string) => ({ predictsLoss: false, remedy });
 
 export const HARDWARE_CODES = {
   MemoryErrorsCorrected: needingPerson("plan to replace the memory module; the log of the BMC confirms its slot"),
-  MemoryFailing: predicting("take the node into maintenance and replace the memory module"),
-  DiskWearing: needingPerson("plan to replace the disk; smartctl -x says more"),
-  DiskFailing: predicting("take the node into maintenance and replace the disk; smartctl -x says more"),
-  RaidMemberFailing: needingPerson("replace the disk while its array can do without it"),
-  RaidDegraded: needingPerson("replace the member that is missing, or wait for the rebuild: mdadm --detail says which"),
-  RaidExhausted: predicting("add a disk to the array at once: mdadm --detail says which member is missing"),
-  PortErrors: needingPerson("see to the cable, the transceiver and the switch port"),
-  PortDown: needingPerson("see to the cable and the switch port: the bond has lost a member"),
-  TemperatureHigh: needingPerson("see to the fans, the air flow and the cooling of the room"),
-  Overheating: predicting("see to the fans and the cooling of the room at once: the server may switch itself off"),
+  MemoryFailing: predicting("put the node into maintenance and replace the memory module"),
+  DiskWearing: needingPerson("plan to replace the disk; see smartctl -x for details"),
+  DiskFailing: predicting("put the node into maintenance and replace the disk; see smartctl -x for details"),
+  RaidMemberFailing: needingPerson("replace the disk while its array is still redundant"),
+  RaidDegraded: needingPerson("replace the missing member or wait for the rebuild; see mdadm --detail"),
+  RaidExhausted: predicting("add a disk to the array immediately; mdadm --detail shows which member is missing"),
+  PortErrors: needingPerson("check the cable, the transceiver and the switch port"),
+  PortDown: needingPerson("check the cable and the switch port: the bond has lost a member"),
+  TemperatureHigh: needingPerson("check the fans, the airflow and the air conditioning"),
+  Overheating: predicting("check the fans and the air conditioning immediately: the server may shut down"),
   FanFailed: needingPerson("replace the fan"),
-  PowerSupplyLost: needingPerson("see to the power supply, its cord and its circuit"),
-  OnBattery: predicting("bring the mains back before the battery is empty"),
-  NodeProblem: needingPerson("kubectl describe node says what the detector of problems has seen"),
-  NodeFailing: predicting("take the node into maintenance; kubectl describe node says what was seen"),
+  PowerSupplyLost: needingPerson("check the power supply, its cord and its circuit"),
+  OnBattery: predicting("restore mains power before the battery runs out"),
+  NodeProblem: needingPerson("kubectl describe node shows what node-problem-detector found"),
+  NodeFailing: predicting("put the node into maintenance; see kubectl describe node for details"),
 } as const;
 
 export type HardwareCode = keyof typeof HARDWARE_CODES;
 
 /**
- * For so long a guest does not flee back to a node that it has fled from. Its own load may be what overheats a node, which then
- * is well again five minutes after it has left.
+ * Time during which a guest is not evacuated back to a node that it was evacuated from. Its own load may have
+ * overheated the node, which then looks healthy five minutes later.
  */
 export const NO_RETURN_MS = 6 * 3_600_000;
 
 const COMPONENT_PREFIX = "hardware/";
 
-/** Undefined for a component that is no hardware. */
+/** Returns undefined for a non-hardware component. */
 export const findPartOf = (component: string): string | undefined =>
   component.startsWith(COMPONENT_PREFIX) ? component.slice(COMPONENT_PREFIX.length) : undefined;
 
@@ -53,15 +53,15 @@ export function sayPart(part: string): string {
 
 export const sayOutlook = (predictsLoss: boolean): string => (predictsLoss ? "predicts a failure" : "needs attention");
 
-/** A name means the part of that name, with or without its slot, and every part below it: `fan` means all fans. */
+/** A name matches that part, with or without its slot, and all parts below it: `fan` matches all fans. */
 export const isIgnoredPart = (part: string, ignored: readonly string[]): boolean =>
   ignored.some((name) => part === name || part.startsWith(`${name}/`) || part.startsWith(`${name}@`));
 
 const kindOf = ({ part }: HardwareFault): string | undefined => part.split("/")[0];
 
 /**
- * The gravest come first. Of too many, the gravest of each kind of part stays before any other: the agent does not know what the
- * operator ignores, and a row of ignored fans must not hide a power supply.
+ * Sorts by severity. Truncation retains the most severe fault of each kind of part first: the agent does not know what
+ * the operator ignores, and a row of ignored fans must not hide a power supply.
  */
 export function rankHardwareFaults(
   faults: readonly HardwareFault[],
@@ -75,11 +75,11 @@ export function rankHardwareFaults(
   return kept.toSorted((one, other) => ranked.indexOf(one) - ranked.indexOf(other));
 }
 
-/** As a fault record like any other. It has no incidents: a part that ails has not cost a copy, so nothing is isolated for it. */
+/** The record has no incidents: a degraded part has not caused a resync, so it never leads to isolation. */
 export function toFaultRecord({ part, predictsLoss, since, ...rest }: HardwareFault): FaultStatus {
   const done = predictsLoss
-    ? "with the hardware policy Move, guests that are in sync go to their other node if that is sound; with Report they stay"
-    : "it is watched; guests stay where they are";
+    ? "with the hardware policy Move, VMs that are in sync switch over to their other node if it is healthy; with Report they stay"
+    : "the part is monitored; VMs are not moved";
   const component = `${COMPONENT_PREFIX}${part}`;
   return { ...rest, component, state: "OutOfService", firstAt: since, lastAt: since, count: 1, incidents: [], done };
 }

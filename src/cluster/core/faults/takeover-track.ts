@@ -1,6 +1,6 @@
 /**
- * Follows the changes of state of a side to tell how it took its guest over: why, and how long that took from the moment in
- * which it noticed until the guest ran. What came before, a silence that has to last, is not in it.
+ * Takeover tracker: derives the cause and duration of a takeover from a side's state transitions. The duration runs
+ * from detection until the guest resumes, and excludes the detection timeout.
  */
 import { type EngineTransition } from "../../../replication/core/assignment.ts";
 
@@ -21,13 +21,13 @@ export type TrackStep = {
   readonly takeover?: NotedTakeover;
 };
 
-/** The cause of a takeover that a side was asked for: nothing had failed. */
+/** The cause recorded for a switchover. */
 export const PLANNED = "handed over as planned";
 
 export function stepTakeover(track: TakeoverTrack, transition: EngineTransition, nowMs: number): TrackStep {
   const { from, to, term, epoch } = transition;
   if (to === "asking" || (to === "activating" && from === "holding")) {
-    // Asking again is the same takeover.
+    // A repeated quorum request belongs to the same takeover.
     return { track: track ?? { cause: sayCause(transition), sinceMs: nowMs } };
   }
   if (to === "activating") {

@@ -1,12 +1,12 @@
 /**
- * What is noted of CDs and read-only disks that a side fetches (fetched-disks.ts). An address may be dead years after the
- * guest was made, and CDI tries for ever while KubeVirt waits for the volume. A guest with an empty CD on one side is better off than
- * a guest without a standby, so such a volume is given up.
+ * Import state of CD-ROMs and read-only disks that a side fetches (fetched-disks.ts). A URL may be dead years after the
+ * guest was created, and CDI retries forever while KubeVirt waits for the volume. An empty CD-ROM on one side is better
+ * than no standby, so such an import is abandoned.
  *
- *   fails or hangs --> noted as `unfetched` --> instance and volume are deleted --> an empty volume is made --> noted as `blank`
+ *   fails or hangs --> marked `unfetched` --> VMI and volume deleted --> empty volume created --> marked `blank`
  *
- * Once the empty volume is there the failure is forgotten: if somebody deletes that volume, the next one is fetched again.
- * A disk without an address to fetch it from is `blank` from the start.
+ * The failure is cleared once the empty volume exists, so deleting that volume retries the import. A disk without a
+ * source URL is `blank` from the start.
  */
 import { readText } from "../../../lib/json-merge.ts";
 import { type DataVolume } from "../objects/cluster-objects.ts";
@@ -17,14 +17,14 @@ import { type GuestSource, listClaimVolumes, listWrittenVolumes } from "./guest-
 import { type PairView } from "./pair-view.ts";
 import { type Observed } from "./plan-types.ts";
 
-/** On a DataVolume that is fetched from an address, and not made empty. */
+/** Marks a DataVolume that is imported from a URL rather than created empty. */
 export const FETCHED_ANNOTATION = "twinrun.dev/fetched";
 
-/** With the kubelet's pauses between restarts, a server gets about half a minute. */
+/** With the kubelet's restart backoff, this gives a server about half a minute. */
 const RESTARTS_MAX = 3;
 /**
- * An importer that never starts, or whose download stands still, counts no failure. A DataVolume does not say when it last made
- * progress, so its age decides. No timer is needed: the operator looks again every few seconds while it waits for an instance.
+ * An importer that never starts, or whose download stalls, reports no failure. A DataVolume has no progress timestamp,
+ * so its age decides. No timer is needed: the operator requeues every few seconds while it waits for a VMI.
  */
 const FETCH_MAX_MS = 30 * 60_000;
 
@@ -57,7 +57,7 @@ export function planFetchNotes(
       dataVolume === undefined ? notes.unfetched?.includes(name) === true : hasFetchFailed(dataVolume, observed.nowMs),
     )
     .map(({ name }) => name);
-  // Earlier releases made all of them empty. The claim of a deleted DataVolume stays, as empty as it was, while an instance has it.
+  // Earlier releases created all of them empty. The claim of a deleted DataVolume remains, still empty, while a VMI uses it.
   const madeEmpty = fetches
     .filter(({ disk, dataVolume, claim }) =>
       dataVolume === undefined ? claim !== undefined && notes.blank?.includes(disk) === true : !isFetched(dataVolume),

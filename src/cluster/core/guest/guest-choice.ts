@@ -1,4 +1,4 @@
-/** The guest name under which the operator looks for the objects of a ProtectedVM. See vm-identity.ts. */
+/** Selection of the guest name that identifies a ProtectedVM's objects. See vm-identity.ts. */
 import { type GuestPair } from "../../../api/guest-pair.ts";
 import { isGoing } from "../objects/cluster-objects.ts";
 import { choosePair, newGuestName } from "../objects/vm-identity.ts";

@@ -1,4 +1,4 @@
-/** What the operator does about networks that cannot follow a VM. */
+/** Validation of networks that cannot fail over with a VM. */
 import { allowsNetworkLoss, listAttachmentKeys, listNetworkObstacles } from "../../../api/network-obstacles.ts";
 import { type Json } from "../../../lib/json-merge.ts";
 import { sayRefusal } from "../objects/template-obstacles.ts";

@@ -29,7 +29,7 @@ test.each([
   { when: "cloud-init as CD", disk: { cdrom: {} }, volume: { cloudInitConfigDrive: {} }, copied: [inPod] },
   { when: "a token", disk: { disk: {} }, volume: { serviceAccount: {} }, copied: [inPod] },
   { when: "metrics", disk: { disk: {} }, volume: { downwardMetrics: {} }, copied: [] },
-])("what is copied of a guest: $when", ({ disk, volume, copied }) => {
+])("replicated disks: $when", ({ disk, volume, copied }) => {
   expect(listCopiedDisks(source(disk, volume))).toEqual(copied);
 });
 
@@ -41,20 +41,17 @@ test.each([
     preset: { preference: { name: "fedora" } },
     says: "fedora",
   },
-])(
-  "what KubeVirt fills in of a VirtualMachine's instance, the other side would not have: $when",
-  ({ preset, says }) => {
-    const virtualMachine = { metadata: { name: "web" }, spec: { ...preset, template: { spec: { domain: {} } } } };
-    const protectedVm = { metadata: {}, spec: { virtualMachineRef: { name: "web" } } };
-    const observed = { protectedVm, virtualMachine, rivals: [], settings: { hookMode: "Sidecar" } };
-    const given = observed as unknown as Parameters<typeof findSource>[0];
-    expect(findSource(given)).toMatchObject(
-      says === undefined ? { tag: "found" } : { tag: "stalled", reason: "NotProtectable", message: textWith(says) },
-    );
-    // Whoever protects it already can let go of it.
-    expect(findAnySource(given).tag).toBe("found");
-  },
-);
+])("defaults that KubeVirt applies only to a VirtualMachine's own VMI: $when", ({ preset, says }) => {
+  const virtualMachine = { metadata: { name: "web" }, spec: { ...preset, template: { spec: { domain: {} } } } };
+  const protectedVm = { metadata: {}, spec: { virtualMachineRef: { name: "web" } } };
+  const observed = { protectedVm, virtualMachine, rivals: [], settings: { hookMode: "Sidecar" } };
+  const given = observed as unknown as Parameters<typeof findSource>[0];
+  expect(findSource(given)).toMatchObject(
+    says === undefined ? { tag: "found" } : { tag: "stalled", reason: "NotProtectable", message: textWith(says) },
+  );
+  // An existing protection can still be removed.
+  expect(findAnySource(given).tag).toBe("found");
+});
 
 const withCard = (card: Json): Json => ({ spec: { domain: { devices: { interfaces: [{ name: "lan", ...card }] } } } });
 const withSidecar = (sidecar: Json): Json => ({
@@ -75,7 +72,7 @@ test.each([
     template: withSidecar({ pvc: {} }),
     says: "PersistentVolumeClaim",
   },
-])("what hooks need, in the mode $hookMode: a guest with $when", ({ hookMode, template, says }) => {
+])("hook requirements in mode $hookMode: a guest with $when", ({ hookMode, template, says }) => {
   const protectedVm = { metadata: {}, spec: { virtualMachineTemplate: { spec: { template } } } };
   const observed = { protectedVm, settings: { hookMode } } as unknown as Parameters<typeof findSource>[0];
   expect(findSource(observed)).toMatchObject(

@@ -1,4 +1,4 @@
-/** Where a guest's VirtualMachineInstances are made from: the template of the ProtectedVM, or that of a VirtualMachine. */
+/** Source template of a guest's VMIs, from the ProtectedVM or from an adopted VirtualMachine. */
 import { type StalledReason } from "../../../api/conditions.ts";
 import { findPresetObstacle } from "../../../api/guest-obstacles.ts";
 import { completeInstance } from "../../../api/kubevirt-defaults.ts";
@@ -34,12 +34,12 @@ export function findSource(observed: Observed): SourceChoice {
   // Only a guest that is not protected yet is refused for this; a guest that was protected by an earlier version stays protected.
   const preset = observed.pair === undefined ? findPresetObstacle(virtualMachine?.spec ?? {}) : undefined;
   const ofPreset = preset === undefined ? undefined : `${preset.message}; ${preset.remedy}`;
-  // The hook and the engine check again what KubeVirt makes of the template.
+  // The hook and the engine also validate the domain that KubeVirt generates.
   const obstacles = listTemplateObstacles({ metadata: { annotations }, spec }, observed.settings.hookMode);
   const obstacle = ofPreset ?? sayRefusal(obstacles) ?? findNetworkRefusal(observed, spec);
   return obstacle === undefined
     ? choice
-    : { tag: "stalled", reason: "NotProtectable", message: `the guest cannot be protected: ${obstacle}` };
+    : { tag: "stalled", reason: "NotProtectable", message: `the VM cannot be protected: ${obstacle}` };
 }
 
 /** Finds the source even if it cannot be protected, which is enough to end a protection. */
@@ -81,7 +81,7 @@ function readTexts(value: unknown, ...path: readonly string[]): Readonly<Record<
 function findVirtualMachine(observed: Observed, name: string): SourceChoice {
   const { virtualMachine, rivals, protectedVm } = observed;
   if (virtualMachine === undefined) {
-    const message = `there is no VirtualMachine ${name} in the namespace; make it, or name another in a new ProtectedVM`;
+    const message = `there is no VirtualMachine ${name} in the namespace; create it, or reference another one in a new ProtectedVM`;
     return { tag: "stalled", reason: "VirtualMachineNotFound", message };
   }
   if (isOtherMachine(observed)) {
@@ -89,7 +89,7 @@ function findVirtualMachine(observed: Observed, name: string): SourceChoice {
   }
   const earlier = rivals.find((rival) => isEarlier(rival.metadata, protectedVm.metadata));
   if (earlier !== undefined) {
-    const message = `${name} is protected by ProtectedVM ${earlier.metadata.name} already; delete one of the two`;
+    const message = `${name} is already protected by ProtectedVM ${earlier.metadata.name}; delete one of the two`;
     return { tag: "stalled", reason: "VirtualMachineTaken", message };
   }
   return found(virtualMachine.spec, virtualMachine);
@@ -105,15 +105,16 @@ function isEarlier(one: Age, other: Age): boolean {
 const isVolumeOnClaim = (volume: Json): boolean =>
   isJson(volume["persistentVolumeClaim"]) || isJson(volume["dataVolume"]);
 
-/** Volumes with a claim behind them: each side has its own. */
+/** Lists the PVC-backed volumes, of which each side has its own copy. */
 export const listClaimVolumes = ({ spec }: GuestSource): readonly Json[] =>
   readObjects(spec, "volumes").filter(isVolumeOnClaim);
 
-/** Writable images that KubeVirt makes in the pod, on each side. */
+/** Writable images that KubeVirt creates in the pod, on each side. */
 const POD_IMAGES = ["containerDisk", "emptyDisk"];
 /**
- * What KubeVirt makes an ISO image of in the pod, on each side one of its own: names of the VirtualMachineInstance and tokens of
- * its pod are in it. The guest is to find what it had, however it is attached. (Metrics are each side's own; it only reads them.)
+ * Volumes for which KubeVirt generates an ISO image in each pod. The images contain the VMI's name and the pod's
+ * tokens, so they are replicated, however they are attached, to keep their content stable. Downward metrics are
+ * read-only and stay per side.
  */
 const POD_SETTINGS = [
   "cloudInitNoCloud",
@@ -131,7 +132,7 @@ export const claimNameOf = (volume: Json): string | undefined =>
 
 type CopiedDisk = { readonly name: string; readonly isOfPod: boolean };
 
-/** The disks that are copied. A CD or read-only disk on a claim is not; see fetched-disks.ts. */
+/** Lists the replicated disks. PVC-backed CD-ROMs and read-only disks are excluded; see fetched-disks.ts. */
 export function listCopiedDisks({ spec }: GuestSource): readonly CopiedDisk[] {
   const volumes = readObjects(spec, "volumes");
   return readObjects(spec, "domain", "devices", "disks").flatMap((disk) => {
@@ -144,7 +145,7 @@ export function listCopiedDisks({ spec }: GuestSource): readonly CopiedDisk[] {
   });
 }
 
-/** Volumes with a claim behind them that the guest may write to. */
+/** Lists the writable PVC-backed volumes. */
 export function listWrittenVolumes(source: GuestSource): readonly Json[] {
   const copied = new Set(listCopiedDisks(source).map(({ name }) => name));
   return listClaimVolumes(source).filter((volume) => copied.has(readText(volume, "name") ?? ""));

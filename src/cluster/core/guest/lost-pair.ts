@@ -1,7 +1,7 @@
 /**
- * A guest whose GuestPair was deleted by somebody else. Only the pair says which volumes are whose, and which machine both sides are.
- * Taken for a new guest it would be placed anew, booted from a stale or empty volume, and its real volumes deleted as garbage. So
- * nothing is done for it until the pair is back, or a person gives the guest up.
+ * Detection of an externally deleted GuestPair. Only the pair records each side's volumes and the machine model. If
+ * treated as new, the guest would be placed again and booted from a stale or empty volume, and its real volumes would
+ * be garbage-collected. Reconciliation therefore stalls until the pair is restored or a user discards the guest.
  */
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
 import { type Observed } from "./plan-types.ts";
@@ -15,11 +15,11 @@ export const wasStalled = ({ previous }: Pick<Observed, "previous">, ...reasons:
   previous?.conditions?.some(({ type, reason }) => type === "Stalled" && reasons.some((each) => each === reason)) ===
   true;
 
-/** The status remembers the loss, because its term goes with the pair. */
+/** The loss is recorded as a condition, because the term disappears from the status with the pair. */
 export const isPairLost = ({ pair, previous }: PairAndStatus, guest: string): boolean =>
   pair === undefined && previous?.guest === guest && wasStalled({ previous }, "PairLost");
 
-/** Whether the last status was that of a guest with a pair and a record in the quorum. A guest that migrated may have moved since. */
+/** True if the last status shows a pair and a quorum record. A migrating guest counts, because it may have moved since. */
 export const hasJustLostPair = ({ pair, previous }: PairAndStatus, guest: string): boolean =>
   pair === undefined &&
   previous?.guest === guest &&
@@ -32,9 +32,9 @@ export function sayPairLost(observed: Observed, guest: string): PairLoss {
     [...dataVolumes, ...claims].map(({ metadata }) => `${metadata.namespace ?? ""}/${metadata.name}`),
   );
   const message =
-    `GuestPair ${settings.namespace}/${guest} was deleted${sayLastPlace(observed)}; nothing is made or deleted. Apply ` +
-    "the GuestPair again from a backup that has its present nodes. Or copy the volumes that you need (made for the " +
-    `guest: ${[...volumes].join(", ") || "none"}), annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true, ` +
+    `GuestPair ${settings.namespace}/${guest} was deleted${sayLastPlace(observed)}; nothing is created or deleted. Apply ` +
+    "the GuestPair again from a backup that has its current nodes. Or copy the volumes that you need (created for the " +
+    `VM: ${[...volumes].join(", ") || "none"}), annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true, ` +
     "and delete it, which deletes them";
   // Only the first message can know where the guest ran.
   return { reason: "PairLost", message: said?.message ?? message };
@@ -42,7 +42,5 @@ export function sayPairLost(observed: Observed, guest: string): PairLoss {
 
 function sayLastPlace({ previous }: Observed): string {
   const { node, vmi } = previous?.primary ?? {};
-  return node === undefined || vmi === undefined
-    ? ""
-    : ` while the guest ran on ${node}, in ${vmi.namespace}/${vmi.name}`;
+  return node === undefined || vmi === undefined ? "" : ` while the VM ran on ${node}, in ${vmi.namespace}/${vmi.name}`;
 }

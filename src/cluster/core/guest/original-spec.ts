@@ -1,4 +1,4 @@
-/** What the owner of an adopted VirtualMachine wrote, which is changed as long as the guest is protected (adoption.ts). */
+/** Original spec of an adopted VirtualMachine, which is modified while the guest is protected (adoption.ts). */
 import { isJson, type Json, mergeJson } from "../../../lib/json-merge.ts";
 import { type VirtualMachine } from "../objects/cluster-objects.ts";
 
@@ -10,7 +10,7 @@ export function parseOriginal(text: string | undefined): Json {
     const parsed: unknown = JSON.parse(text ?? "{}");
     return isJson(parsed) ? parsed : {};
   } catch {
-    return {}; // Somebody edited it; what is left is the person's.
+    return {}; // The annotation was edited by hand, so the spec is left as it is.
   }
 }
 

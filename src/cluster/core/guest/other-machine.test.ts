@@ -19,7 +19,7 @@ test.each([
   ["younger, and runs by itself", made(3), made(4), true],
   ["younger, beside the instance of the deleted one", made(3), made(2, asSide), true],
   ["younger, and a side since that release", made(3), made(4, asSide), false],
-])("of a pair of a release that noted no uid, a VirtualMachine that is %s", (_what, virtualMachine, vmi, isOther) => {
+])("for an older pair without a recorded UID, a VirtualMachine that is %s", (_what, virtualMachine, vmi, isOther) => {
   const pair = { ...made(2), spec: { guest: "shop-web" } };
   const observed = { pair, virtualMachine, protectedVm: made(2), findVmi: () => vmi } as unknown as Observed;
   expect(isOtherMachine(observed)).toBe(isOther);

@@ -1,6 +1,6 @@
 /**
- * A VirtualMachine that has the name of the adopted one, and is another one. As a side of the guest it would have its disks
- * overwritten, so a person has to say that it may be one.
+ * Detection of a different VirtualMachine with the adopted one's name. Making it a side would overwrite its disks, so
+ * this requires the user's confirmation.
  */
 import { type GuestPair } from "../../../api/guest-pair.ts";
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
@@ -11,7 +11,7 @@ import { awaitsResume } from "../objects/vm-identity.ts";
 import { readText } from "../../../lib/json-merge.ts";
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
 
-/** On the ProtectedVM: the uid of the VirtualMachine that may take the adopted one's place. It says nothing about a later one. */
+/** ProtectedVM annotation with the UID of the one VirtualMachine that may replace the adopted one. */
 const OVERWRITE_ANNOTATION = "twinrun.dev/overwrite-virtual-machine";
 
 export function isOtherMachine(observed: Observed): boolean {
@@ -35,8 +35,8 @@ export const readAdoptingGuest = (machine: ClusterObject | undefined): string | 
 const madeAtMs = ({ metadata }: ClusterObject): number => Date.parse(metadata.creationTimestamp ?? "");
 
 /**
- * For pairs of earlier releases, which note no uid. A VirtualMachine is older than the pair that was made for it, unless such a
- * release has adopted a later one: then an instance of that one is a side already.
+ * Heuristic for pairs from earlier releases, which record no UID. A VirtualMachine is older than its pair, unless such
+ * a release adopted a later one, in which case that one's VMI is already a side.
  */
 function seemsOther({ findVmi }: Observed, pair: GuestPair, machine: ClusterObject): boolean {
   const { namespace = "", name } = machine.metadata;
@@ -49,9 +49,9 @@ function seemsOther({ findVmi }: Observed, pair: GuestPair, machine: ClusterObje
 export function sayOtherMachine({ virtualMachine }: Observed): string {
   const { name = "", uid = "" } = virtualMachine?.metadata ?? {};
   return (
-    `VirtualMachine ${name} is not the one that was adopted, and is left alone. To make it a side of the guest, which ` +
-    `overwrites its disks with the guest's, annotate the ProtectedVM with ${OVERWRITE_ANNOTATION}=${uid}. To keep ` +
+    `VirtualMachine ${name} is not the one that was adopted, and is left alone. To make it a replica of the VM, which ` +
+    `overwrites its disks with the protected VM's, annotate the ProtectedVM with ${OVERWRITE_ANNOTATION}=${uid}. To keep ` +
     `its disks, annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true and delete it, which deletes the ` +
-    "protected guest with the volumes that were made for it"
+    "protected VM and the volumes that were created for it"
   );
 }

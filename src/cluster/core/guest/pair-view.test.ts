@@ -16,7 +16,7 @@ const isReady = (isTrue: boolean, forMs = 20_000): object => ({
   conditions: [{ type: "Ready", status: isTrue ? "True" : "Unknown", lastTransitionTime: at(-forMs) }],
 });
 
-/** Both nodes ready or not, for how long, agents on both, and what the agents said last. */
+/** Builds a view from the agents' last reports, the readiness of both nodes and its duration. */
 function view(sides: readonly PairReport[], areReady = true, forMs = 20_000): PairView {
   const nodes = ["node-a", "node-b"].map((name) => ({ metadata: { name }, status: isReady(areReady, forMs) }));
   const agents = nodes.map(({ metadata }) => ({
@@ -36,7 +36,7 @@ const report = (node: string, said: Parameters<typeof buildReport>[0], ageMs: nu
   reportedAt: at(-ageMs),
 });
 
-test("a standby that its primary is in sync with is there, though its node is taken for lost and it had no news for long", () => {
+test("an in-sync standby counts even if its node is NotReady and its report is old", () => {
   const primary = { ...report("node-a", {}, 5_000), conditions: [inSync] };
   const seen = view([primary, report("node-b", { role: "standby" }, 90_000)], false);
   expect(seen).toMatchObject({ isInSync: true, primary: { node: "node-a" }, standby: { node: "node-b" } });
@@ -48,7 +48,7 @@ test.each([
   { forMs: -365 * 86_400_000, ageMs: 90_000, runs: undefined },
   { forMs: 40_000, ageMs: 65_000, runs: "node-a" },
 ])(
-  "after an outage of the API server, its nodes lost to it for $forMs ms, $ageMs after its report: the guest runs on $runs",
+  "after an outage of the API server, its nodes NotReady for $forMs ms, $ageMs after its report: the guest runs on $runs",
   ({ forMs, ageMs, runs }) => {
     const primary = { ...report("node-a", {}, ageMs), conditions: [inSync] };
     const seen = view([primary, report("node-b", { role: "standby" }, 90_000)], false, forMs);
@@ -56,7 +56,7 @@ test.each([
   },
 );
 
-test("one that is silent is no standby where nobody is in sync with it", () => {
+test("an unresponsive side is not a standby unless the primary is in sync with it", () => {
   const primary = { ...report("node-a", { state: "alone" }, 5_000), conditions: [] };
   expect(view([primary, report("node-b", { role: "standby" }, 90_000)], false).standby).toBeUndefined();
 });
@@ -69,11 +69,11 @@ test.each([
 ] as const)("between two engines: $when", ({ said, is }) => {
   const waiting = report("node-b", { role: "standby", state: "waiting" }, 1_000);
   expect(view([report("node-a", said, 1_000), waiting]).isBetween).toBe(is);
-  // What was said long ago is no news of a change.
+  // An old report does not indicate a transition.
   expect(view([report("node-a", said, 60_000), waiting]).isBetween).toBe(false);
 });
 
-test("a side that asks for another QEMU has none that could go on", () => {
+test("a side that requests a new QEMU cannot resume the guest", () => {
   const asking = {
     ...report("node-a", { role: "starting", state: "running" }, 1_000),
     wantedShape: "primary" as const,
@@ -86,7 +86,7 @@ test.each([
   { when: "the drain was cancelled", isCordoned: false, drained: ["uid-1"], isEvacuated: false },
   { when: "nobody has drained the node", isCordoned: false, drained: [], isEvacuated: true },
 ])(
-  "an instance that KubeVirt asks to go, when $when: evacuated $isEvacuated",
+  "a VMI that KubeVirt marks for eviction, when $when: evacuated $isEvacuated",
   ({ isCordoned, drained, isEvacuated }) => {
     const node = { metadata: { name: "node-a" }, spec: { unschedulable: isCordoned }, status: isReady(true) };
     const observed = {

@@ -1,4 +1,4 @@
-/** A guest as it is: its two sides with what belongs to each, and what the agents' reports say of both together. */
+/** Combined view of a guest: its two sides, their objects, and the state derived from both agents' reports. */
 import { isTrue } from "../../../api/conditions.ts";
 import { type FaultStatus, type SeenFault } from "../../../api/fault.ts";
 import { type GuestPair } from "../../../api/guest-pair.ts";
@@ -27,15 +27,15 @@ export type PairSide = {
   readonly vmi: Vmi | undefined;
   readonly report: PairReport | undefined;
   readonly state: NodeState;
-  /** The guest was started from its volumes. */
+  /** The guest was first started from this side's volumes. */
   readonly isOrigin: boolean;
   /** This side is the adopted VirtualMachine's own instance. */
   readonly isVirtualMachine: boolean;
-  /** The side does not answer: what its agent said last is not true any more. */
+  /** The agent has stopped reporting, so its last report is stale. */
   readonly isSilent: boolean;
-  /** A drain wants its instance to go. */
+  /** A drain is evicting this side's VMI. */
   readonly isEvacuated: boolean;
-  /** A drain wanted its instance to go, and was cancelled. */
+  /** A drain marked the VMI for eviction and was then cancelled. */
   readonly isDrainCancelled: boolean;
   /** The instance runs in a launcher pod of an earlier version of KubeVirt. */
   readonly isOutdated: boolean;
@@ -48,21 +48,20 @@ export type PairView = {
   readonly sides: readonly [PairSide, PairSide];
   /** The term of the quorum's record, as last reported; 0 while there is no record. */
   readonly term: number;
-  /** The side that runs the guest, by its own account. */
+  /** The side that reports running the guest. */
   readonly primary: PairSide | undefined;
   readonly standby: PairSide | undefined;
-  /** The standby could go on. */
+  /** The standby can take over. */
   readonly isInSync: boolean;
   /**
-   * The standby is in sync and will stay. An instance that was deleted keeps its QEMU for half a minute, but no guest may move
-   * there.
+   * The standby is in sync and not terminating. A deleted VMI keeps its QEMU for half a minute, but no guest may move there.
    */
   readonly isWhole: boolean;
-  /** No side has ever run it. */
+  /** The guest has never run on either side. */
   readonly isNew: boolean;
   /** The guest shut itself down. */
   readonly hasEnded: boolean;
-  /** For a moment no side says that it runs the guest, because it changes sides or its engine is replaced. */
+  /** No side reports running the guest, briefly, during a role change or an engine replacement. */
   readonly isBetween: boolean;
   /** Faults of the guest's components; see component-faults.ts. */
   readonly faults: readonly FaultStatus[];
@@ -70,11 +69,11 @@ export type PairView = {
 
 /** The side that runs a guest reports at least once a minute; see side-status.ts. */
 const SILENT_AFTER_MS = 75_000;
-/** A report that is older than this does not count as a sign of a change under way. */
+/** An older report does not indicate a transition in progress. */
 const CHANGE_IS_NEWS_MS = 30_000;
 /**
- * When the API server was away itself, nodes are found lost as soon as it is back, and all reports are old by then. Agents that live
- * are heard within this time, on a busy node too: they try again every five seconds.
+ * After an API server outage, nodes are marked NotReady immediately and all reports are old. Live agents retry every
+ * five seconds and report within this time, even on a busy node.
  */
 const HEARD_WITHIN_MS = 20_000;
 
@@ -130,36 +129,36 @@ export function listFaults(observed: Observed, sides: readonly PairSide[]): read
 const listSeen = ({ report, isSilent }: PairSide): readonly SeenFault[] | undefined =>
   report === undefined || isSilent ? undefined : (report.faults ?? []);
 
-/** The last report counts also while its agent is silent: hardware does not mend by that. */
+/** The last report counts even if the agent is unresponsive, because that does not repair hardware. */
 export const listSideHardware = ({ state, report }: PairSide): readonly HardwareFault[] =>
   listNodeFaults(state.node, report?.hardwareFaults);
 
-/** Two sides may both say that they run the guest: for a moment after a takeover, and for ever if the former primary is away. */
+/** Both sides may claim to be primary: briefly after a takeover, and indefinitely if the former primary is down. */
 function runsIn({ report, isSilent, node }: PairSide, term: number): boolean {
   const isPrimary = report?.role === "primary" || report?.role === "released";
   return isPrimary && !isSilent && report.term === term && (report.primaryNode ?? node) === node;
 }
 
-/** If the primary is in sync with a standby, the standby is there, whatever the conditions of its node say. */
+/** A standby that the primary is in sync with is alive, regardless of its node's conditions. */
 function findStandby(sides: readonly PairSide[], primary: PairSide, isInSync: boolean): PairSide | undefined {
   return sides.find((side) => side !== primary && side.report?.role === "standby" && (isInSync || !side.isSilent));
 }
 
-/** The owner has no guest, and makes one from its disks. */
+/** True if the side has no running guest and boots it from disk. */
 export const isCold = ({ report }: PairSide): boolean => report !== undefined && isColdState(report.state);
 
-/** The engine of this side is about to let the other side go on. */
+/** True if this side's engine is handing the guest over to its peer. */
 export const isHandingOver = ({ report }: PairSide): boolean => report?.state === "handingOver";
 
 /**
- * The guest is on its way to its other side, and needs both. A primary that dies meanwhile holds nothing up: its peer takes over in a
- * later term, or it falls silent, and is no primary here in either case.
+ * True during a switchover, which needs both sides. A primary that dies meanwhile blocks nothing: either its peer takes
+ * over in a later term or it becomes unresponsive, and in both cases it stops counting as primary.
  */
 export const isUnderWay = ({ primary }: PairView): boolean => primary !== undefined && isHandingOver(primary);
 
 /**
- * The standby that the pair has now is in sync. After a side was replaced the primary's last report is still about the
- * former one, and so is the next one if the agent writes it before its engine knows.
+ * True if the current standby is in sync. After a side is replaced, the primary's last report still describes the
+ * former standby, as does the next one if the agent writes it before its engine is updated.
  */
 export const isCopyWhole = ({ isInSync, primary, standby, pair }: PairView): boolean =>
   isInSync && standby !== undefined && (primary?.report?.observedGeneration ?? 0) >= (pair.metadata.generation ?? 0);
@@ -202,7 +201,7 @@ function viewSide(observed: Observed, { pair, notes, side: { node, vmi: vmiName 
   };
 }
 
-/** The instance's name has the mark that the side was created with, also after a restore that has changed the uid. */
+/** The instance's name has the suffix that the side was created with, also after a restore that has changed the uid. */
 function markOf({ metadata, spec }: Observed["protectedVm"], node: string, { name }: ObjectName): string {
   const named = name === spec.virtualMachineRef?.name ? undefined : readSideMark(name);
   return named ?? sideMark(metadata.uid ?? "", node);
@@ -228,7 +227,7 @@ function viewInstance({ settings }: Observed, { vmi, state, drained = [] }: Inst
 
 const isAskedToGo = (vmi: Vmi | undefined): boolean => (vmi?.status?.evacuationNodeName ?? "") !== "";
 
-/** Instances that a drain asks to go, until the request is taken back. Those that are gone are forgotten at the next change. */
+/** Lists the UIDs of VMIs that a drain has marked for eviction. Deleted VMIs are dropped at the next change. */
 export function listDrained({ sides, notes }: PairView): GuestNotes["drained"] {
   const noted = notes.drained ?? [];
   const instances = sides.flatMap(({ vmi, state }) => {
@@ -241,7 +240,10 @@ export function listDrained({ sides, notes }: PairView): GuestNotes["drained"] {
   return isSame ? notes.drained : uids;
 }
 
-/** KubeVirt evicts outdated launchers too, if it is told to; but both sides of a guest at once. Those are renewed in turn. */
+/**
+ * Distinguishes a drain from KubeVirt's eviction of outdated launchers, which hits both sides at once. Those are
+ * replaced one by one.
+ */
 const isCordoned = ({ node }: NodeState): boolean => node?.spec?.unschedulable === true;
 
 /**
@@ -254,17 +256,16 @@ function guessNotes({ spec }: GuestPair, { protectedVm }: Observed): GuestNotes 
   return { first: node, origin: node, machine: {} };
 }
 
-/** A person takes the node of this side out of service. */
 export const isMaintained = ({ state }: PairSide): boolean => findMaintenance(state.node) !== undefined;
 
-/** The node or its agent has been away for longer than a restart takes. */
+/** The node or its agent has been unavailable for longer than a restart takes. */
 export const isLost = ({ state }: PairSide, nowMs: number): boolean => isAwayFor(state, nowMs, LOSS_GRACE_MS);
 
 /** On a Ready node a future time is the end of the agent's termination grace period. Otherwise it comes from a wrong clock. */
 export const isAwayFor = ({ node, awaySinceMs }: NodeState, nowMs: number, ms: number): boolean =>
   awaySinceMs !== undefined && (isNodeReady(node) ? nowMs - awaySinceMs : elapsedSince(awaySinceMs, nowMs)) >= ms;
 
-/** What the guest needs before it may be handed over to a standby that is in sync. */
+/** Finds what blocks a switchover to a standby that is in sync. */
 export const findMoveLack = (view: PairView): string | undefined =>
   view.primary && findLackToMove(view.primary.report, peerOf(view, view.primary).report);
 

@@ -1,4 +1,4 @@
-/** What the operator observes about a ProtectedVM and its surroundings, and what a plan for it can contain. See protected-vm.ts. */
+/** Input and output types of the ProtectedVM planner. See protected-vm.ts. */
 import { type DrPolicy } from "../../../api/dr-policy.ts";
 import { type GuestPair } from "../../../api/guest-pair.ts";
 import { type HardwarePolicy } from "../../../api/hardware-fault.ts";
@@ -31,7 +31,7 @@ export type OperatorSettings = {
   readonly namespace: string;
   /** The shared namespace in which earlier releases created second replicas; empty if there is none. */
   readonly guestsNamespace: string;
-  /** Whether those replicas move into the namespaces of their VMs. */
+  /** If true, those replicas move into the namespaces of their VMs. */
   readonly movesReplicas: boolean;
   readonly hookImage: string;
   readonly hookMode: HookMode;
@@ -41,20 +41,20 @@ export type OperatorSettings = {
   readonly maxReplicasPerNode: number;
   /** The ports for engines, on every node. */
   readonly ports: PortRange;
-  /** Whether guests move to new launchers when KubeVirt was upgraded. */
+  /** If true, guests move to new launcher pods after a KubeVirt upgrade. */
   readonly renewsLaunchers: boolean;
-  /** Whether guests leave a node whose hardware predicts a failure. */
+  /** Response to hardware that predicts a failure. */
   readonly hardwarePolicy: HardwarePolicy;
 };
 
 export type Observed = {
   /** The ProtectedVM, with defaults filled in. */
   readonly protectedVm: ProtectedVm;
-  /** The status as last written; what is in the object may be older. */
+  /** The status as last written. The cached object's may be older. */
   readonly previous: ProtectedVmStatus | undefined;
   /** The name of the VM's GuestPair, and the label of its objects; see guest-choice.ts. */
   readonly guest: string;
-  /** What was created for any ProtectedVM with this namespace and name, whatever its uid was. */
+  /** Objects created for any ProtectedVM with this namespace and name, regardless of its UID. */
   readonly namesakes: { readonly pairs: readonly GuestPair[]; readonly volumes: readonly (DataVolume | Claim)[] };
   readonly settings: OperatorSettings;
   /** The VirtualMachine that virtualMachineRef names. */
@@ -83,24 +83,24 @@ export type Observed = {
   readonly findDataVolume: (name: ObjectName) => DataVolume | undefined;
   /** Undefined if the cluster has no Multus. */
   readonly findAttachment?: FindAttachment | undefined;
-  /** Whether the cluster has CDI. */
+  /** True if the cluster has CDI. */
   readonly hasDataVolumes: boolean;
   /** Ports that engines of other guests use. */
   readonly usedPorts: UsedPorts;
-  /** How many sides of guests each node has. */
+  /** Number of sides on each node. */
   readonly load: ReadonlyMap<string, number>;
-  /** Nodes that failed again and again for other guests, and were not cleared since. */
+  /** Nodes isolated after repeated faults of other guests. */
   readonly isolatedNodes: ReadonlySet<string>;
   readonly others: readonly PairBrief[];
-  /** What other guests send over the links. */
+  /** Replication traffic of other guests. */
   readonly linkUses: readonly PairTraffic[];
-  /** Other ProtectedVMs of the namespace that can matter to this one, as they are at the moment of asking. */
+  /** Related ProtectedVMs in the namespace, read on access. */
   readonly neighbours: readonly Neighbour[];
-  /** Undefined where spec.recoverFrom is. */
+  /** Undefined without spec.recoverFrom. */
   readonly recovery: RecoveryFacts | undefined;
-  /** What the probes have found; undefined while this leader knows nothing of them, "off" where the installation probes nothing. */
+  /** Probe results. Undefined until this leader has any, and "off" if monitoring is disabled. */
   readonly monitoring?: ProtectedVmStatus["monitoring"] | "off";
-  /** The last refusal by the API server, in its words; a person has to act on it. */
+  /** The message of the API server's last refusal, which needs user action. */
   readonly refusal: string | undefined;
   readonly nowMs: number;
   /** When this operator became the leader. */
@@ -110,7 +110,7 @@ export type Observed = {
 /** The GuestPair as the operator applies it: without the status, which the agents write. */
 export type DesiredPair = Omit<GuestPair, "status">;
 
-/** Labels and annotations of every object that is made for a guest. */
+/** Labels and annotations of every object that is created for a guest. */
 export type Marks = {
   readonly labels: Readonly<Record<string, string>>;
   readonly annotations: Readonly<Record<string, string>>;
@@ -118,15 +118,13 @@ export type Marks = {
 
 export type DeletableKind = "VirtualMachineInstance" | "PersistentVolumeClaim" | "DataVolume" | "GuestPair";
 
-/**
- * Every action may be repeated without harm. A plan has at most one action that deletes something that may be missed, as its last.
- */
+/** All actions are idempotent. A plan has at most one destructive action, which comes last. */
 export type Action =
   /** Also writes the annotation with the VM's id. */
   | { readonly tag: "applyFinalizer"; readonly annotations: Marks["annotations"] }
   | { readonly tag: "removeFinalizer" }
   | { readonly tag: "applyPair"; readonly pair: DesiredPair }
-  /** An object that is there already counts as made. */
+  /** Succeeds if the object already exists. */
   | { readonly tag: "createObject"; readonly object: ClusterObject }
   /** Copies a Secret or ConfigMap, as it is now, for a replica that is still in the shared namespace. */
   | {
@@ -136,7 +134,7 @@ export type Action =
       readonly target: ObjectName;
       readonly metadata: Marks;
     }
-  /** A JSON merge patch, with the version it was worked out from where that matters. */
+  /** A JSON merge patch, with a resourceVersion precondition where needed. */
   | {
       readonly tag: "patchObject";
       readonly kind: "VirtualMachine" | Exclude<DeletableKind, "GuestPair">;
@@ -150,21 +148,21 @@ export type Action =
       readonly uid: string | undefined;
       /** If this is given, the object is deleted only while it has this version. */
       readonly resourceVersion?: string | undefined;
-      /** The reason, for the log. */
+      /** For the log. */
       readonly why: string;
     }
-  /** Has the file systems of the guest in this instance thawed. */
+  /** Thaws the guest's file systems in this VMI. */
   | { readonly tag: "thawInstance"; readonly name: ObjectName }
-  /** Every Secret and ConfigMap that was copied for the guest. */
+  /** Deletes every Secret and ConfigMap that was copied for the guest. */
   | { readonly tag: "deleteCopies"; readonly guest: string }
-  /** The quorum's record. Nobody asks for it any more, for the guest is gone. */
+  /** Deletes the quorum record of a deleted guest. */
   | {
       readonly tag: "deleteRecord";
       readonly guest: string;
-      /** Replicas of each quorum of the guest's own; none where its record is in the installation's. */
+      /** The replicas of each dedicated quorum. Empty if the guest uses the installation's quorum. */
       readonly quorums: readonly NonNullable<GuestPair["spec"]["quorum"]>["preferred"][];
     }
-  /** Takes a request's annotation off the ProtectedVM, and leaves what somebody may ask for later. */
+  /** Removes a request annotation from the ProtectedVM, and optionally sets annotations with the result. */
   | {
       readonly tag: "clearRequest";
       readonly annotation: string;
@@ -183,7 +181,7 @@ export function deleteInstance({ metadata }: Vmi, why: string, resourceVersion?:
 
 const TAKES_AWAY: ReadonlySet<Action["tag"]> = new Set(["deleteObject", "removeFinalizer"] as const);
 
-/** The actions of one pass: what takes something away comes last and once, for the next pass sees what became of it. */
+/** Limits a pass to one destructive action, placed last, so that the next pass can observe its result. */
 export function limitActions(actions: readonly Action[]): readonly Action[] {
   const isFinal = (action: Action): boolean => TAKES_AWAY.has(action.tag);
   return [...actions.filter((action) => !isFinal(action)), ...actions.filter(isFinal).slice(0, 1)];
@@ -241,7 +239,6 @@ export type EventReason =
 export type PlannedEvent = {
   readonly type: "Normal" | "Warning";
   readonly reason: EventReason;
-  /** What was done, or is being done, about the request. */
   readonly message: string;
 };
 
@@ -252,6 +249,6 @@ export type Plan = {
   readonly events: readonly PlannedEvent[];
   /** Events about changes of the status; they are sent after the status is written. */
   readonly changes: readonly PlannedEvent[];
-  /** After this time the object is looked at again, even if nothing changes. */
+  /** Delay after which the object is requeued even if nothing changes. */
   readonly recheckAfterMs?: number | undefined;
 };

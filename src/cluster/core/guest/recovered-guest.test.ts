@@ -7,7 +7,7 @@ import { encodeRecoveredGuest } from "./recovered-guest.ts";
 
 const identity = { guest: "web-0a1b2c3d", uid: "0a1b2c3d", name: "web", namespace: "shop" };
 
-/** As its owner wrote it, with passwords where people put them. */
+/** Builds a user's spec, with passwords in the usual places. */
 const instance = {
   domain: {
     cpu: { cores: 2, sockets: 2 },
@@ -80,7 +80,7 @@ test("the machine can be built anywhere: its disks are those of the points, the 
   });
 });
 
-test("the VirtualMachine goes along as its owner wrote it, with its addresses and without its secrets", () => {
+test("the manifest is the user's VirtualMachine, with its addresses and without its secrets", () => {
   const { manifest = "", machine } = readGuest(owners);
   expect(manifest).not.toContain("hunter2");
   expect(JSON.parse(manifest)).toMatchObject({
@@ -102,7 +102,7 @@ test("the VirtualMachine goes along as its owner wrote it, with its addresses an
   });
 });
 
-test("what Twinrun changes in a VirtualMachine that it protects is not taken along, so the text stays the same", () => {
+test("adoption does not change the manifest", () => {
   const { manifest } = readGuest(owners);
   const [mac] = readGuest(owners).machine.nics;
   const change = {
@@ -128,7 +128,7 @@ test("what Twinrun changes in a VirtualMachine that it protects is not taken alo
   expect(readGuest(mergeJson(owners, change), { [ORIGINAL_ANNOTATION]: JSON.stringify(undo) }).manifest).toBe(manifest);
 });
 
-test("one that is too long stays away, and the machine does not", () => {
+test("an oversized manifest is omitted, but the machine description is not", () => {
   const annotations = { note: "n".repeat(200_000) };
   const guest = readGuest(mergeJson(owners, { template: { metadata: { annotations } } }));
   expect(guest.manifest).toBeUndefined();

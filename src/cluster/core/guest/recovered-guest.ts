@@ -1,9 +1,10 @@
 /**
- * What a vault keeps of a guest beside its disks: the machine in a few words, for any QEMU, and the VirtualMachine as its owner wrote
- * it, for a cluster. It leaves the site, so nothing that is secret or runs a program may be in it.
+ * Guest metadata that a vault stores with the disks: a short machine description for plain QEMU, and the user's
+ * original VirtualMachine for a cluster. It leaves the site, so it must contain nothing secret or executable.
  *
- * A guest keeps its uid when its protection ends and begins again, so that its points go on. That is the uid of the VirtualMachine; a
- * guest that exists only under protection has that of its ProtectedVM. A restored guest keeps the one from before the backup.
+ * The guest's UID is stable when it is unprotected and protected again, so that its series of points continues. It is
+ * the UID of the VirtualMachine, or of the ProtectedVM if none is adopted. A restored guest keeps its UID from before
+ * the backup.
  */
 import { type GuestPair } from "../../../api/guest-pair.ts";
 import { completeInstance } from "../../../api/kubevirt-defaults.ts";
@@ -61,16 +62,19 @@ function listDisks(source: GuestSource): Machine["disks"] {
     .map(({ id, bus }) => ({ id, bus }));
 }
 
-/** SATA is KubeVirt's own default, and systems that know USB disks know it. */
+/** SATA is KubeVirt's default, and any OS that supports USB disks supports it. */
 const chooseBus = (bus: string | undefined): Machine["disks"][number]["bus"] =>
   bus === "virtio" || bus === "scsi" ? bus : "sata";
 
-/** virtio is KubeVirt's default; e1000 is the card that most systems know. */
+/** virtio is KubeVirt's default; e1000 is the most widely supported NIC. */
 function chooseModel(model = "virtio"): Machine["nics"][number]["model"] {
   return (["virtio", "e1000", "e1000e", "rtl8139"] as const).find((known) => known === model) ?? "e1000";
 }
 
-/** A VirtualMachine that is the same machine to its guest. The disks come from the points, whatever they were filled from once. */
+/**
+ * Encodes a VirtualMachine with identical virtual hardware. Its disks are restored from points, not from their original
+ * sources.
+ */
 function encodeManifest(source: GuestSource, identity: GuestIdentity): Json {
   const { virtualMachine } = source;
   const owners =
@@ -104,7 +108,7 @@ function encodeManifest(source: GuestSource, identity: GuestIdentity): Json {
   };
 }
 
-/** The volume's source is left out, because it may be an address with a password. */
+/** The volume's source is left out, because it may be a URL with a password. */
 function encodeEmptyVolume(template: Json): Json {
   const { storage, pvc } = readObject(template, "spec");
   return {
@@ -113,7 +117,7 @@ function encodeEmptyVolume(template: Json): Json {
   };
 }
 
-/** Twinrun's own marks, hook sidecars (which are programs), copies of the whole object, and what sounds secret stay here. */
+/** Twinrun's own keys, hook sidecars (which are executable) and copies of the whole object are not exported. */
 const FOREIGN = /^(twinrun[.]dev|hooks[.]kubevirt[.]io|kubectl[.]kubernetes[.]io)[/]/;
 
 const pickOwn = (texts: Json): Json =>
@@ -138,7 +142,7 @@ const findInterface = ({ spec }: GuestSource, device: Json): Json =>
 
 const USER_DATA = ["userData", "userDataBase64", "networkData", "networkDataBase64"];
 
-/** Passwords often stand there. The guest was set up long ago, and KubeVirt wants that there is something. */
+/** User data often contains passwords, and the guest is already provisioned. KubeVirt requires a non-empty value. */
 function dropUserData(volume: Json): Json {
   const changed = ["cloudInitNoCloud", "cloudInitConfigDrive"].flatMap((kind) => {
     const given = volume[kind];
@@ -151,7 +155,7 @@ function dropUserData(volume: Json): Json {
   return { ...volume, ...Object.fromEntries(changed) };
 }
 
-/** The same object gives the same text, in whichever order its fields came. */
+/** Sorts keys recursively for deterministic serialization. */
 function sortFields(value: unknown): unknown {
   if (Array.isArray(value)) {
     return value.map(sortFields);

@@ -1,4 +1,4 @@
-/** What the operator knows of a guest that is recovered besides its objects, and what it can do about it. See decide/recovery. */
+/** Observed state and planned steps of a recovery from the vault. See decide/recovery. */
 import { type Json } from "../../../lib/json-merge.ts";
 import { type ObjectName } from "../objects/cluster-objects.ts";
 import {
@@ -8,7 +8,7 @@ import {
   type ReturnWanted,
 } from "../../../replication/core/journal/recovery-order.ts";
 
-/** The vault of this site, and what it takes to read from it in a pod. */
+/** The local vault, and the settings that a pod needs to read from it. */
 export type VaultSite = {
   readonly host: string;
   readonly port: number;
@@ -22,25 +22,25 @@ export type VaultAnswer =
   | {
       readonly tag: "listed";
       readonly atMs: number;
-      /** Guests of the name that was asked for. */
+      /** Guests with the requested name. */
       readonly guests: readonly KeptGuest[];
-      /** What the request was restricted to. */
+      /** The query's filters. */
       readonly uid?: string | undefined;
       readonly point?: number | undefined;
-      /** Whose VMs may be recovered in the namespace of the ProtectedVM; see recovery-consent.ts. */
+      /** Sources whose VMs may be recovered in the ProtectedVM's namespace; see recovery-consent.ts. */
       readonly sources: readonly string[];
-      /** The guest runs here by now, as far as the vault is concerned. */
+      /** Set once the vault has recorded that the guest runs at this site. */
       readonly started?: { readonly uid: string; readonly generation: number } | undefined;
     }
   | { readonly tag: "failed"; readonly atMs: number; readonly message: string };
 
-/** What came of the last question about the return with this id. */
+/** Result of the last request for the failback with this ID. */
 export type ReturnAnswer = { readonly id: string; readonly asked: ReturnStep["tag"]; readonly atMs: number } & (
   | { readonly tag: "told"; readonly progress: ReturnProgress; readonly vault: Pick<VaultSite, "host" | "port"> }
   | { readonly tag: "failed"; readonly message: string }
 );
 
-/** `uid` is that of the guest at the vault, `id` that of its return. */
+/** `uid` identifies the guest at the vault, and `id` its failback. */
 export type ReturnStep =
   | ({ readonly tag: "followReturn"; readonly id: string; readonly uid: string } & Pick<
       ReturnWanted,
@@ -49,30 +49,30 @@ export type ReturnStep =
   | { readonly tag: "callOffReturn"; readonly id: string; readonly uid: string; readonly unlessOvertaken?: boolean };
 
 export type RecoveryFacts = {
-  /** What the ProtectedVM says itself of the machine. */
+  /** The ProtectedVM's own VM template. */
   readonly template: Json | undefined;
   /** Undefined in an installation without a vault. */
   readonly site: VaultSite | undefined;
-  /** The vault's answer; undefined until the vault was asked. */
+  /** Undefined until the vault has been queried. */
   readonly answer: VaultAnswer | undefined;
   readonly returnAnswer?: ReturnAnswer | undefined;
-  /** When the vault was last asked to pin a point, and which. */
+  /** The last request to pin a point. */
   readonly pinned?: { readonly point: number; readonly atMs: number } | undefined;
-  /** The time of the test whose result the vault was last told, when that was tried, and whether the vault has it. */
+  /** The last test result sent to the vault: the time of the test, the time of the attempt, and whether it was stored. */
   readonly toldTest?: { readonly at: string; readonly atMs: number; readonly isKept: boolean } | undefined;
-  /** How many bytes of a disk are there, by the pod that fills it. */
+  /** Bytes restored so far, by restore pod. */
   readonly filledBytes: ReadonlyMap<string, number>;
-  /** The network of a test. `open`: another NetworkPolicy lets something through. */
+  /** Network isolation of a test. `open`: another NetworkPolicy allows traffic. */
   readonly isolation: { readonly tag: "closed" } | { readonly tag: "open"; readonly policy: string } | undefined;
 };
 
-/** Every step may be repeated without harm. */
+/** All steps are idempotent. */
 export type RecoveryStep =
   | ReturnStep
   | { readonly tag: "askVault"; readonly guest: string; readonly uid?: string | undefined; readonly point?: number }
   /**
-   * Tells the vault that the guest runs here from now on, then asks it for the guest's points once more. `isPlanned`: its source
-   * stops it in order and sends its last point before the vault agrees.
+   * Notifies the vault that the guest now runs here, then lists its points again. With `isPlanned`, the vault waits for
+   * the source to shut the guest down and send its final point.
    */
   | {
       readonly tag: "supersedeSource";
@@ -82,15 +82,15 @@ export type RecoveryStep =
       readonly reason: string;
       readonly isPlanned: boolean;
     }
-  /** Keeps the vault from merging the point while volumes are filled from it. */
+  /** Keeps the vault from merging the point while volumes are restored from it. */
   | { readonly tag: "pinPoint"; readonly uid: string; readonly point: number }
-  /** Gives the vault the result of a test, which would otherwise go with the ProtectedVM. */
+  /** Stores a test result at the vault, so that it outlives the ProtectedVM. */
   | { readonly tag: "tellTest"; readonly uid: string; readonly test: Omit<ClusterTest, "by"> }
   | { readonly tag: "readFilledBytes"; readonly pod: string }
-  /** Gives the volume behind one claim to another one, which need not exist yet. */
+  /** Rebinds a claim's volume to another claim, which need not exist yet. */
   | { readonly tag: "moveVolume"; readonly volume: string; readonly from: ObjectName; readonly to: ObjectName }
   | { readonly tag: "removePod"; readonly name: string }
-  /** Lets nothing into the pods with this label, and nothing out. */
+  /** Blocks all ingress and egress for pods with this label. */
   | { readonly tag: "isolate"; readonly name: ObjectName; readonly label: string }
   | { readonly tag: "removeIsolation"; readonly name: ObjectName };
 

@@ -1,6 +1,7 @@
 /**
- * A guest that was protected while it ran goes on as the machine that it was then, in every instance that is made for it. That ends
- * only when no QEMU of the guest is left after a shutdown. A boot after a fault is not enough: the other side may still have a QEMU.
+ * Machine pinning after live protection: every VMI of the guest reproduces the machine that was running then. The pin
+ * is released only when no QEMU is left after a shutdown. A boot after a fault is not enough, because the other side
+ * may still have a QEMU.
  */
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { mergeJson, readObjects, readText } from "../../../lib/json-merge.ts";
@@ -11,7 +12,7 @@ import { type GuestSource } from "./guest-source.ts";
 import { findPairTsc } from "./pair-tsc.ts";
 import { type PairView } from "./pair-view.ts";
 
-/** The source with the identity and the description of the machine that runs. An adopted template has those of an earlier pass. */
+/** Applies the running machine's identity and description. An adopted template may carry those of an earlier pass. */
 export function pinRunningMachine(source: GuestSource, running: GuestNotes["running"]): GuestSource {
   if (running === undefined) {
     return source;
@@ -30,7 +31,7 @@ export function pinRunningMachine(source: GuestSource, running: GuestNotes["runn
   };
 }
 
-/** After the guest's end both nodes get a machine that they have in common, as for a guest that is started under protection. */
+/** After a shutdown, selects a machine model common to both nodes, as for a guest that is started under protection. */
 export function planMachineNotes(source: GuestSource, view: PairView): Pick<GuestNotes, "machine" | "running"> {
   const { running } = view.notes;
   const machine = { ...view.notes.machine, tscFrequency: hasNoQemu(view) ? undefined : findPairTsc(view) };
@@ -42,7 +43,7 @@ export function planMachineNotes(source: GuestSource, view: PairView): Pick<Gues
   return choice.tag === "chosen" ? { machine: choice.machine, running: {} } : { machine, running };
 }
 
-/** An instance that a side has asked for may be made from the former notes in this very pass. */
+/** A VMI that a side has requested may still be created from the previous notes in this pass. */
 const hasNoQemu = ({ hasEnded, sides }: PairView): boolean =>
   hasEnded &&
   sides.every(({ vmi, report }) => (vmi === undefined || isFinal(vmi)) && report?.wantedShape === undefined);

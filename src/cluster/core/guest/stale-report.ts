@@ -1,5 +1,5 @@
 /**
- * Whether the primary's last report can still be trusted. This affects only the status: the operator waits longer before it acts,
+ * Staleness check for the primary's last report. This affects only the status: the operator waits longer before it acts,
  * see `isSilent` in pair-view.ts.
  */
 import { isNodeReady, type NodeState } from "../objects/node-fitness.ts";

@@ -1,4 +1,7 @@
-/** When an operator first saw a guest's last takeover. That may be much later: the node that failed may have had the operator. */
+/**
+ * Time at which an operator first saw the last takeover. This can be much later, because the failed node may have
+ * hosted the operator.
+ */
 import { type GuestNotes } from "../objects/guest-notes.ts";
 import { type PairView } from "./pair-view.ts";
 
@@ -8,6 +11,6 @@ export function planTakeoverNote({ primary, notes }: PairView, nowMs: number): G
   if (last === undefined || last.term <= (noted?.term ?? 0)) {
     return noted;
   }
-  // If an operator of a release without this note has seen the guest protected since, the takeover is no news.
+  // If an operator of a release without this note has seen the guest protected since, the takeover is not new.
   return { term: last.term, seenAt: inSyncTerm >= last.term ? last.at : new Date(nowMs).toISOString() };
 }

@@ -40,7 +40,7 @@ const second: TwinSide = {
   shape: "standby",
 };
 
-describe("the twin recipe", () => {
+describe("the replica template", () => {
   const [one, other] = [encodeVmi(recipe(), first), encodeVmi(recipe(), second)];
 
   test("makes both sides the same machine", () => {
@@ -57,7 +57,7 @@ describe("the twin recipe", () => {
     });
   });
 
-  test("keeps the guest's size as KubeVirt would read it, and room for no more where KubeVirt gives none", () => {
+  test("preserves the guest's size as KubeVirt reads it, and sets maxGuest only where KubeVirt allows it", () => {
     const resources = { requests: { memory: "512Mi", cpu: 2 } };
     const spec = { domain: { resources, memory: { maxGuest: "2Gi" } } };
     expect(encodeVmi(recipe({ source: { ...source, spec } }), first).spec?.["domain"]).toMatchObject({
@@ -81,7 +81,7 @@ describe("the twin recipe", () => {
     }
   });
 
-  test("says in annotations which guest it is, in which shape, and with which hook", () => {
+  test("annotates the guest, the shape and the hook", () => {
     expect(other.metadata.labels).toEqual({ app: "web", "twinrun.dev/guest": "web-0a1b2c3d" });
     expect(other.metadata.annotations).toMatchObject({
       "twinrun.dev/guest": "web-0a1b2c3d",
@@ -113,7 +113,7 @@ describe("the twin recipe", () => {
     expect(encodeInstance(recipe({ source: { ...source, ...adopted } }), first)).toEqual(adopted);
   });
 
-  test("[hook-replaced] after an upgrade an adopted one has the new hook in place of the old, and whatever else it had", () => {
+  test("[hook-replaced] after an upgrade an adopted VM has the new hook in place of the old, and whatever else it had", () => {
     const hooksOf = (image: string, annotations: Readonly<Record<string, string>>): unknown[] => {
       const hook = { image, mode: "Sidecar" } as const;
       const { annotations: given } = encodeInstance(recipe({ source: { ...source, annotations }, hook }), first);
@@ -134,25 +134,22 @@ describe("the twin recipe", () => {
   });
 
   const modes = ["Sidecar", "NetworkBinding", "Plugin"] as const;
-  test.each(modes)(
-    "[hook-mode-changed] an adopted one that was made in another mode has the hook of %s, and only that",
-    (mode) => {
-      const encode = (given: typeof source, mode: (typeof modes)[number]): ReturnType<typeof encodeInstance> =>
-        encodeInstance(recipe({ source: given, hook: { image: "twinrun/hook", mode } }), first);
-      for (const earlier of modes) {
-        expect(encode({ ...source, ...encode(source, earlier) }, mode)).toEqual(encode(source, mode));
-      }
-    },
-  );
+  test.each(modes)("[hook-mode-changed] a VM adopted in another mode has the hook of %s, and only that", (mode) => {
+    const encode = (given: typeof source, mode: (typeof modes)[number]): ReturnType<typeof encodeInstance> =>
+      encodeInstance(recipe({ source: given, hook: { image: "twinrun/hook", mode } }), first);
+    for (const earlier of modes) {
+      expect(encode({ ...source, ...encode(source, earlier) }, mode)).toEqual(encode(source, mode));
+    }
+  });
 
-  test("with KubeVirt's Plugin the hook comes by a label, and the interfaces stay as they are", () => {
+  test("with KubeVirt's Plugin the hook is selected by a label, and the interfaces stay as they are", () => {
     const vmi = encodeVmi(recipe({ hook: { image: "twinrun/hook", mode: "Plugin" } }), first);
     expect(vmi.metadata.labels).toHaveProperty(["twinrun.dev/hook"]);
     expect(vmi.metadata.annotations).not.toHaveProperty(["hooks.kubevirt.io/hookSidecars"]);
     expect(readObjects(vmi.spec, "domain", "devices", "interfaces")[0]).toHaveProperty("bridge");
   });
 
-  test("[legacy-uuid] an adopted guest keeps the UUID that KubeVirt works out from its name, and has no serial number if it had none", () => {
+  test("[legacy-uuid] an adopted guest keeps the UUID that KubeVirt derives from its name, and has no serial number if it had none", () => {
     const virtualMachine = { apiVersion: "kubevirt.io/v1", kind: "VirtualMachine", metadata: { name: "web" } };
     for (const side of [first, second]) {
       const { spec } = encodeInstance(recipe({ source: { ...source, virtualMachine } }), side);
@@ -182,7 +179,7 @@ describe("the twin recipe", () => {
     expect(readPath(other?.spec, ...path)).toEqual({ ...container, imagePullSecret: "pull-bbbbbb" });
   });
 
-  test("with a network binding the hook comes by the interface, not by an annotation", () => {
+  test("with a network binding the hook is selected by the interface, not by an annotation", () => {
     const bound = encodeVmi(recipe({ hook: { image: "twinrun/hook", mode: "NetworkBinding" } }), first);
     expect(bound.metadata.annotations).not.toHaveProperty(["hooks.kubevirt.io/hookSidecars"]);
     const [lan] = readObjects(bound.spec, "domain", "devices", "interfaces");
@@ -190,7 +187,7 @@ describe("the twin recipe", () => {
     expect(lan).not.toHaveProperty("bridge");
   });
 
-  test("a guest without networks gets the pod's, with an address that stays", () => {
+  test("a guest without networks gets the pod network, with a stable address", () => {
     const bare = { ...source, spec: { domain: { memory: { guest: "1Gi" } } } };
     const vmi = encodeVmi(recipe({ source: bare, machine: {} }), first);
     expect(readObjects(vmi.spec, "networks")).toEqual([{ name: "default", pod: {} }]);

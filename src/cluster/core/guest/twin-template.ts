@@ -1,10 +1,9 @@
 /**
- * The two VirtualMachineInstances of a guest: the same machine twice, each tied to its node.
+ * Template for a guest's two VMIs: identical machines, each pinned to its node.
  *
- * The same are firmware uuid and serial, MAC addresses, machine type, processor model, PCI layout and host name. Memory and
- * sockets cannot be added while it runs, and no free page is given back behind our back. Both start paused: KubeVirt never
- * resumes such a guest by itself, the engine does. Applying the recipe to its own result changes nothing, for a VirtualMachine
- * that was adopted is read again with all of it.
+ * They share the firmware UUID and serial, MAC addresses, machine type, CPU model, PCI layout and hostname. Memory and
+ * CPU hotplug and free page reporting are disabled. Both start paused, and only the engine resumes them. The
+ * transformation is idempotent, because an adopted VirtualMachine is read back with it already applied.
  */
 import { GUEST_LABEL, HOOK_LABEL, vmiAnnotations, type VmiShape } from "../../../api/vmi-contract.ts";
 import { isJson, type Json, mergeJson, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
@@ -25,7 +24,7 @@ export type TwinTemplate = {
   readonly hook: { readonly image: string; readonly mode: HookMode };
 };
 
-/** What every object that is made for a guest says about it. */
+/** Identity that is recorded on every object created for a guest. */
 export type GuestIdentity = {
   readonly guest: string;
   /** The VM's id, which survives a restore; see vm-identity.ts. */
@@ -41,12 +40,12 @@ export type GuestIdentity = {
 export type TwinSide = {
   readonly vmi: ObjectName;
   readonly isSecond?: boolean;
-  /** Tells this side's objects from the other's (guest-names.ts). */
+  /** Name suffix that distinguishes this side's objects (guest-names.ts). */
   readonly mark: string;
   /** The value of the node's label kubernetes.io/hostname. */
   readonly hostname: string;
   readonly shape: VmiShape;
-  /** The sources of volumes that are not as in the template, by volume. */
+  /** Overrides of the template's volume sources, by volume name. */
   readonly volumes: ReadonlyMap<string, Json>;
 };
 
@@ -68,7 +67,7 @@ export function encodeVmi(recipe: TwinTemplate, side: TwinSide): ClusterObject {
   };
 }
 
-/** The operator finds its objects again by these. */
+/** Encodes the labels and annotations by which the operator finds its objects. */
 export function encodeMarks({ guest, namespace, name }: GuestIdentity): Marks {
   return {
     labels: { [GUEST_LABEL]: guest },
@@ -76,7 +75,7 @@ export function encodeMarks({ guest, namespace, name }: GuestIdentity): Marks {
   };
 }
 
-/** An owner in another namespace would be taken for one that is gone, and the object for garbage. */
+/** A cross-namespace owner would count as deleted, and the object would be garbage-collected. */
 export function ownedIn(
   { namespace, name, uid, objectUid = uid }: GuestIdentity,
   place: string,
@@ -123,11 +122,11 @@ function encodeHookLabel({ hook, source }: TwinTemplate): GuestSource["labels"] 
 }
 
 /**
- * The annotations of the source, with Twinrun's hook where the mode wants it. An adopted VirtualMachine has the hook already, perhaps
- * of an earlier version or another mode.
+ * Returns the source's annotations, with Twinrun's hook if the mode uses a sidecar. An adopted VirtualMachine may
+ * already have the hook of an earlier version or another mode.
  *
- * The hook comes last: KubeVirt hands the domain from one sidecar to the next, in the order of their containers, and its own
- * sidecars write it anew without what they do not know, as QEMU's command line.
+ * The hook comes last: KubeVirt passes the domain through the sidecars in container order, and its own sidecars drop
+ * elements that they do not know, such as QEMU's command line.
  */
 function encodeHook({ hook, source: { annotations } }: TwinTemplate): GuestSource["annotations"] {
   const others = listOtherSidecars(annotations, hook.image);
@@ -160,7 +159,7 @@ function encodeSpec({ source, identity, machine, hook }: TwinTemplate, side: Twi
       memory: memory === undefined ? undefined : { guest: memory, maxGuest: isMemoryPluggable(spec) ? memory : null },
       machine: machine.type === undefined ? undefined : { type: machine.type },
       firmware: encodeFirmware(source, identity.uid),
-      // With Terminate a reboot ends the instance, and both sides would take the guest for one that has shut down.
+      // With Terminate a reboot ends the instance, and both sides would treat it as a shutdown.
       rebootPolicy: readText(spec, "domain", "rebootPolicy") === undefined ? undefined : "Reboot",
       devices: { interfaces },
     },
@@ -169,10 +168,10 @@ function encodeSpec({ source, identity, machine, hook }: TwinTemplate, side: Twi
   });
 }
 
-/** Part of a DNS name; a VirtualMachineInstance of another name would otherwise have another one. */
+/** Builds a DNS label. By default, each VMI would use its own name as the hostname. */
 const hostnameOf = (name: string): string => name.replaceAll(".", "-").slice(0, 63).replace(/-+$/, "");
 
-/** An adopted guest keeps the UUID that it has, because cloud-init and licences go by it. */
+/** An adopted guest keeps the UUID that it has, because cloud-init and licences depend on it. */
 export function encodeFirmware({ spec, virtualMachine }: GuestSource, uid: string): Json {
   const [uuid, serial] = ["uuid", "serial"].map((field) => readText(spec, "domain", "firmware", field));
   return virtualMachine === undefined
@@ -182,7 +181,7 @@ export function encodeFirmware({ spec, virtualMachine }: GuestSource, uid: strin
 
 type NetworkPlace = { readonly side: TwinSide; readonly mode: HookMode };
 
-/** KubeVirt adds a pod network where there is none, with a MAC address of chance; so it is added here. */
+/** Adds the default pod network explicitly, because KubeVirt would give it a random MAC address. */
 function encodeNetworks(
   spec: Json,
   { uid, namespace }: GuestIdentity,

@@ -1,4 +1,4 @@
-/** Verdicts about an object, and the conditions they make in its status. */
+/** Conversion of verdicts into status conditions. */
 import { type Condition } from "../../../api/conditions.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 

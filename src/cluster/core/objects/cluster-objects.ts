@@ -1,8 +1,9 @@
 /**
- * The part of other people's objects that the operator reads. Every field is optional that a server may leave out.
+ * Types for the fields that the operator reads from Kubernetes, KubeVirt and CDI objects. Fields that a server may omit
+ * are optional.
  *
- * The operator's copies have these fields and no others (cache-transforms.ts, which does not compile when it forgets one), so
- * a plan that needs another field has to name it here first.
+ * The operator caches only these fields (cache-transforms.ts fails to compile if it misses one), so a planner that
+ * needs another field must declare it here first.
  */
 import { type GuestPair } from "../../../api/guest-pair.ts";
 import { type ObjectMeta } from "../../../api/object-meta.ts";
@@ -42,7 +43,7 @@ export type Pod = ObjectHead & {
     readonly initContainerStatuses?: readonly ContainerStatus[] | undefined;
     readonly containerStatuses?:
       | readonly {
-          /** Whether its startup probe has succeeded. */
+          /** True once its startup probe has succeeded. */
           readonly started?: boolean | undefined;
           readonly state?: { readonly running?: { readonly startedAt?: string } | undefined } | undefined;
         }[]
@@ -79,7 +80,7 @@ export type LauncherPod = ObjectHead & {
   };
 };
 
-/** Kept whole, but for the status. */
+/** Cached in full, except for the status. */
 export type VirtualMachine = ClusterObject & {
   readonly status?: {
     /** The generation that KubeVirt has read last, while the VirtualMachine had an instance. */
@@ -104,17 +105,17 @@ export type VmiInterface = {
   /** The name of the network; absent for an interface that only the guest knows. */
   readonly name?: string | undefined;
   readonly ipAddress?: string | undefined;
-  /** Who tells of the interface, such as `domain, guest-agent`. */
+  /** The source of this information, such as `domain, guest-agent`. */
   readonly infoSource?: string | undefined;
 };
 
 export type Vmi = ObjectHead & {
-  /** Only of an instance that is no side of a guest. */
+  /** Set only for a VMI that is not a side of a guest. */
   readonly outline?: InstanceOutline | undefined;
-  /** Only networks, volumes on claims and tolerations are kept, and only of protected guests. */
+  /** Only networks, volumes on claims and tolerations are cached, and only for protected guests. */
   readonly spec?: Json | undefined;
   readonly status?: {
-    /** Only those of protected guests are kept, with an address that can be probed. */
+    /** Cached only for protected guests, and only with an address that can be probed. */
     readonly interfaces?: readonly VmiInterface[] | undefined;
     readonly phase?: string | undefined;
     readonly nodeName?: string | undefined;
@@ -144,13 +145,13 @@ export type Claim = ObjectHead & {
   };
 };
 
-/** A PersistentVolume: what is behind a claim that is bound. */
+/** A PersistentVolume. */
 export type Volume = ObjectHead & { readonly spec?: { readonly nodeAffinity?: Json | undefined } | undefined };
 
 export type DataVolume = ObjectHead & {
   readonly status?: {
     readonly phase?: string | undefined;
-    /** How often the pod that fills it has failed. */
+    /** Number of importer pod failures. */
     readonly restartCount?: number | undefined;
   };
 };
@@ -160,7 +161,7 @@ export type ObjectName = { readonly namespace: string; readonly name: string };
 export const isGoing = ({ metadata }: { readonly metadata: ObjectMeta }): boolean =>
   metadata.deletionTimestamp !== undefined;
 
-/** Whether the guest of this instance has ended; the instance never runs another one. */
+/** True if the VMI is in a terminal phase. */
 export const isFinal = ({ status }: Vmi): boolean => status?.phase === "Succeeded" || status?.phase === "Failed";
 
 type Conditioned<Condition> = {

@@ -1,8 +1,8 @@
 /**
- * The machine two nodes can both be: a processor model and a versioned machine type that KubeVirt labels both nodes with.
+ * Selection of a CPU model and a versioned machine type that both nodes support, according to KubeVirt's node labels.
  *
- * The state of one QEMU is loaded into the other, so both have to be told the same. An alias such as q35 means another machine
- * after an upgrade of one node, and host-model another processor on each node; so both are replaced by what they stand for.
+ * One QEMU's state is loaded into the other, so their configuration must match. An alias such as q35 changes meaning
+ * when one node is upgraded, and host-model differs between nodes, so both are resolved to concrete values.
  */
 import { listFacts, readFact } from "../../../api/machine-facts.ts";
 import { type RunningMachine } from "../../../api/running-machine.ts";
@@ -16,9 +16,9 @@ import { canProvideTsc, findTscConflict } from "./node-tsc.ts";
 export type MachineModel = {
   readonly type?: string | undefined;
   readonly cpuModel?: string | undefined;
-  /** Of a guest that was started with host-model before it was protected: the model that it got. The hook keeps it. */
+  /** The resolved model of a guest that started with host-model before it was protected. The hook preserves it. */
   readonly hostModel?: string | undefined;
-  /** Of a guest that ran before it was protected: features beyond its model that its nodes need. */
+  /** After live protection: the CPU features, beyond the model, that the nodes must support. */
   readonly cpuFeatures?: readonly string[] | undefined;
   /** In Hz, of a VM for which KubeVirt configures one; see pair-tsc.ts. */
   readonly tscFrequency?: number | undefined;
@@ -34,7 +34,7 @@ const HOST_FEATURE_LABEL = "host-model-required-features.node.kubevirt.io/";
 const FEATURE_LABEL = "cpu-feature.node.kubevirt.io/";
 const TYPE_LABEL = "machine-type.node.kubevirt.io/";
 
-/** Models of KubeVirt's list that are known to be older than others of their maker; what is not in it counts as newest. */
+/** Known CPU models, oldest first for each vendor. Unlisted models count as newest. */
 const MODELS_BY_AGE = [
   // The models in the first row are 32-bit only.
   ...["486", "qemu32", "kvm32", "pentium", "pentium2", "pentium3", "athlon", "coreduo", "n270"],
@@ -79,13 +79,13 @@ function chooseModel(wanted: string | undefined, first: ClusterNode, second: Clu
     return { tag: "chosen", value: isNamed ? wanted : undefined };
   }
   if (isNamed) {
-    return requireBoth(wanted, [ofFirst, ofSecond], { what: "processor model", nodes: [first, second] });
+    return requireBoth(wanted, [ofFirst, ofSecond], { what: "CPU model", nodes: [first, second] });
   }
   const common = ofFirst.filter((model) => ofSecond.includes(model));
   const hosts = [...listLabels(first, HOST_MODEL_LABEL), ...listLabels(second, HOST_MODEL_LABEL)];
   const best = hosts.find((model) => common.includes(model)) ?? [...common].sort(byAge).at(-1);
   return best === undefined
-    ? { tag: "none", says: `${sayNodes(first, second)} have no processor model in common` }
+    ? { tag: "none", says: `${sayNodes(first, second)} have no CPU model in common` }
     : { tag: "chosen", value: best };
 }
 
@@ -126,7 +126,7 @@ function requireBoth(
     ? { tag: "chosen", value: wanted }
     : {
         tag: "none",
-        says: `${without.map(({ metadata }) => metadata.name).join(" and ")} cannot be the ${subject.what} ${wanted} that the guest asks for`,
+        says: `${without.map(({ metadata }) => metadata.name).join(" and ")} cannot provide the ${subject.what} ${wanted} that the VM requests`,
       };
 }
 
@@ -160,7 +160,6 @@ function listLabels({ metadata }: ClusterNode, prefix: string): readonly string[
   );
 }
 
-/** Whether a node can be what a guest is already. */
 export function canBe(node: ClusterNode, machine: MachineModel): boolean {
   const { type, cpuModel, tscFrequency } = machine;
   const [types, models] = [listLabels(node, TYPE_LABEL), listLabels(node, MODEL_LABEL)];
@@ -173,7 +172,7 @@ export function canBe(node: ClusterNode, machine: MachineModel): boolean {
   );
 }
 
-/** Whether a node can have the standby of a VM that runs on `peer`. */
+/** Checks that a node can host the standby of a VM that runs on `peer`. */
 export function canFollow(
   node: ClusterNode,
   peer: ClusterNode | undefined,
@@ -192,7 +191,7 @@ function hasProcessor(node: ClusterNode, { hostModel, cpuFeatures = [] }: Machin
   return hasModel && (features.length === 0 || cpuFeatures.every((feature) => features.includes(feature)));
 }
 
-/** The machine of an ordinary instance on `node`, as far as KubeVirt tells it. */
+/** Reads the machine model of an unprotected VMI on `node`, as far as KubeVirt reports it. */
 export function readRunningModel({ machineType, cpuModel }: InstanceOutline, node: ClusterNode): MachineModel {
   const type = machineType !== undefined && isVersioned(machineType) ? machineType : undefined;
   if (cpuModel !== undefined && !cpuModel.startsWith("host-")) {
@@ -203,8 +202,8 @@ export function readRunningModel({ machineType, cpuModel }: InstanceOutline, nod
 }
 
 /**
- * The same by the guest's own domain, which may have been started on another node than `node`. A feature that `node` is not labelled
- * with is one that the hypervisor emulates.
+ * Refines the model from the guest's domain, which may have started on another node. A feature for which `node` has no
+ * label is emulated by the hypervisor.
  */
 export function refineRunningModel(
   known: MachineModel,

@@ -1,7 +1,6 @@
 /**
- * The ports on which the engines of guests listen: a guest has one, the same on both of its nodes, and shares it with no other
- * guest that has a side on one of them. Guests on other nodes may have the same one, so the range limits what a node has, not
- * what a cluster has.
+ * Engine port allocation. A guest uses one port, the same on both nodes and unique on each. Guests on other nodes may
+ * reuse it, so the range limits the guests per node, not per cluster.
  */
 import { type GuestPair } from "../../../api/guest-pair.ts";
 

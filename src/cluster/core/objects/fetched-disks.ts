@@ -1,18 +1,18 @@
 /**
- * CDs and read-only disks that the other side fetches for itself. Engines copy only what the guest may write to; if they copied
- * these, too, a side with an empty one would overwrite the user's image.
+ * CD-ROMs and read-only disks that the other side imports itself. Engines replicate only writable disks; otherwise a
+ * side with an empty disk could overwrite the user's image.
  *
- * Only a plain address is fetched. A replica of an earlier release is in a shared namespace, where the name of a Secret or a claim in
- * a template would mean somebody else's, so nothing of the template is passed on but the address. A claim is not cloned: CDI waits
- * until no pod uses the original, and the guest would be unprotected for as long as it runs. Nor is it shared, whatever its access
- * modes: a pod mounts only claims of its own namespace.
+ * Only plain URLs are imported. Replicas from earlier releases are in a shared namespace, where a Secret or claim name
+ * could refer to another tenant's object, so only the URL is copied from the template. Claims are not cloned: CDI waits
+ * until no pod uses the original, so a running guest would stay unprotected. Nor are they shared, whatever their access
+ * modes, because a pod can mount only claims in its own namespace.
  */
 import { isWrittenDisk } from "../../../api/written-disk.ts";
 import { type Json, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
 
 /**
- * The kinds of a DataVolume's source that need nothing of a namespace, as long as they have only these fields. `pullMethod` is not
- * among them: if the node cannot pull an image, the DataVolume counts no failure and would never be given up.
+ * DataVolume sources and their fields that reference nothing namespaced. `pullMethod` is excluded: if the node cannot
+ * pull an image, the DataVolume reports no failure and the import would never be abandoned.
  */
 const PLAIN_SOURCES: Readonly<Record<string, readonly string[]>> = {
   http: ["url", "checksum", "extraHeaders"],
@@ -40,7 +40,7 @@ export function listFetchedDisks({ spec, dataVolumeTemplates }: Machine): Readon
   );
 }
 
-/** Whether the source says what its content is, so that whoever fetches it gets the same or nothing. */
+/** True if a checksum or digest guarantees that every import gets the same content. */
 export const isContentPinned = (source: Json): boolean =>
   (readText(source, "http", "checksum") ?? "") !== "" ||
   (readText(source, "registry", "url") ?? "").includes("@sha256:");

@@ -1,6 +1,6 @@
 /**
- * What the operator has to remember of a guest and cannot see anywhere: an annotation of its GuestPair, in JSON. Written before
- * anything is done by it, so that an operator that dies in between goes on where it was.
+ * Guest notes: operator state that cannot be observed, stored as JSON in a GuestPair annotation. It is written before
+ * it is acted on, so that an operator can resume after a crash.
  */
 import { isJson, type Json, readObject, readPath, readText } from "../../../lib/json-merge.ts";
 import { parseTscFrequency } from "../../../lib/tsc.ts";
@@ -9,7 +9,7 @@ import { type MigrationNote, parseMigrationNote, parseRunningNote, type RunningN
 import { type RecoveryStatus } from "../../../api/protected-vm.ts";
 import { recoveryStatus } from "../../../api/recover-from.ts";
 
-/** Where a group of guests was last together, and which of them were there. */
+/** The node on which a failover group was last co-located, and its members at that time. */
 export type GroupNote = { readonly node: string; readonly guests: readonly string[] };
 
 export const NOTES_ANNOTATION = "twinrun.dev/notes";
@@ -23,29 +23,29 @@ export type GuestNotes = {
   readonly resumedBy?: string | undefined;
   /** The node that ran the VM last. A restore drops the status, and the quorum may be lost too. */
   readonly owner?: { readonly node: string; readonly term: number } | undefined;
-  /** A copy of `status.recovery`, without which a restored VM could not return to its former site. */
+  /** A copy of `status.recovery`, without which a restored VM could not fail back to its former site. */
   readonly recovered?: RecoveryStatus | undefined;
   /** The node of the side whose objects are in the ProtectedVM's namespace. */
   readonly first: string;
-  /** The node whose volumes the guest was started from; absent once it was replaced. Volumes elsewhere are made empty. */
+  /** The node whose volumes the guest was started from; absent once it was replaced. Volumes elsewhere are created empty. */
   readonly origin?: string | undefined;
   /** The port of the guest's engines, in case somebody changes it in the GuestPair. */
   readonly port?: number | undefined;
-  /** The machine type and processor model that both sides get for as long as the guest lives. */
+  /** The machine type and CPU model of both sides, fixed for the guest's lifetime. */
   readonly machine: MachineModel;
   /** The last term in which both sides were in sync: a standby that is missing in it was lost. */
   readonly inSyncTerm?: number | undefined;
-  /** When the roles were last asked for. */
+  /** Time of the last role request. */
   readonly rolesAt?: string | undefined;
-  /** When another quorum was last asked for. */
+  /** Time of the last request to change the quorum. */
   readonly quorumAt?: string | undefined;
-  /** When the guest began to wait for its turn, or got it; see planned-work.ts. */
+  /** Time at which the guest was queued for, or granted, a planned disruption; see planned-work.ts. */
   readonly turnAt?: string | undefined;
-  /** When the guest began to wait for its start from its disks; see start-order.ts. */
+  /** Time at which the guest was queued for a cold start; see start-order.ts. */
   readonly startAt?: string | undefined;
-  /** Instances (their uids) that a drain of their node asked to go. When that node is uncordoned, the drain is over. */
+  /** UIDs of the VMIs that a drain marked for eviction. The drain ends when the node is uncordoned. */
   readonly drained?: readonly string[] | undefined;
-  /** Only on the oldest guest of a group: where the group was last together; see guest-group.ts. */
+  /** Set only on the oldest guest of a group; see guest-group.ts. */
   readonly group?: GroupNote | undefined;
   /** The uid of the adopted VirtualMachine; see other-machine.ts. */
   readonly virtualMachineUid?: string | undefined;
@@ -57,15 +57,17 @@ export type GuestNotes = {
   readonly isPending?: true | undefined;
   /** The last takeover, and when an operator first saw it; see thaw.ts. */
   readonly takeover?: { readonly term: number; readonly seenAt: string } | undefined;
-  /** Nodes that the guest or its standby has left while they predicted a failure, and when; see degraded-nodes.ts. */
+  /**
+   * Evacuation times, by node, for nodes that the guest or its standby left over a predicted failure; see degraded-nodes.ts.
+   */
   readonly fled?: Readonly<Record<string, string>> | undefined;
-  /** Claims of CDs and read-only disks that could not be fetched and are to be made empty; see fetch-notes.ts. */
+  /** Claims of CDs and read-only disks that could not be fetched and are to be recreated empty; see fetch-notes.ts. */
   readonly unfetched?: readonly string[] | undefined;
-  /** CDs and read-only disks that are empty on a side. The condition Ready and doctor tell of them. */
+  /** CDs and read-only disks that are empty on a side. The condition Ready and doctor report them. */
   readonly blank?: readonly string[] | undefined;
-  /** Only while the guest migrates out of its ordinary instance; see live-protection/core/plan/migration-plan.ts. */
+  /** Set while the guest migrates out of its original VMI; see live-protection/core/plan/migration-plan.ts. */
   readonly migration?: MigrationNote | undefined;
-  /** Only of a guest that ran before it was protected; see cluster/core/guest/running-twin.ts. */
+  /** Set after live protection; see cluster/core/guest/running-twin.ts. */
   readonly running?: RunningNote | undefined;
 };
 
@@ -73,7 +75,7 @@ export const encodeNotes = (notes: GuestNotes): string => JSON.stringify(notes);
 
 type Noted = { readonly metadata: { readonly annotations?: Readonly<Record<string, string>> | undefined } };
 
-/** Undefined when somebody has removed or damaged the notes. */
+/** Returns undefined if the annotation is missing or corrupt. */
 export function parseNotes({ metadata }: Noted): GuestNotes | undefined {
   const parsed = parseJson(metadata.annotations?.[NOTES_ANNOTATION] ?? "");
   const first = readText(parsed, "first");

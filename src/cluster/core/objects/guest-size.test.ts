@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { isMemoryPluggable, readMemorySize, readSockets } from "./guest-size.ts";
 
-describe("how large a guest is", () => {
+describe("guest size", () => {
   test.each([
     [{ cpu: { cores: 2 } }, 1],
     [{ cpu: { sockets: 2, cores: 2 } }, 2],
@@ -36,7 +36,7 @@ describe("how large a guest is", () => {
     expect(isMemoryPluggable({ domain: { memory: { guest } } })).toBe(isPluggable);
   });
 
-  test("but not where the processor or the memory's layout forbids it, or on other machines", () => {
+  test("but not if the CPU settings or NUMA layout forbid it, or on other architectures", () => {
     const memory = { guest: "2Gi" };
     expect(isMemoryPluggable({ domain: { memory, cpu: { realtime: {} } } })).toBe(false);
     expect(isMemoryPluggable({ domain: { memory, cpu: { numa: { guestMappingPassthrough: {} } } } })).toBe(false);

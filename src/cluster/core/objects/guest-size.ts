@@ -1,6 +1,6 @@
 /**
- * How large a guest is, read of its spec as KubeVirt's defaults do (pkg/defaults): what stands there explicitly counts, else what
- * is said of resources. Once sockets and memory are written out those defaults do not apply any more, so they have to be the same.
+ * CPU and memory size of a guest, following KubeVirt's defaults (pkg/defaults): explicit values first, then resources.
+ * Setting sockets and memory explicitly disables those defaults, so the results must match.
  */
 import { type Json, readObject, readPath } from "../../../lib/json-merge.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
@@ -27,8 +27,8 @@ const PLUGGABLE_FROM_BYTES = 2 ** 30;
 const PLUGGABLE_BLOCK_BYTES = 2 ** 21;
 
 /**
- * Whether KubeVirt may give the guest room for more memory unless it is told that what it has is all. To others it gives none, and
- * a VirtualMachine that says how much there may be is then refused.
+ * True if KubeVirt may reserve capacity for memory hotplug unless maxGuest prevents it. For other guests it reserves
+ * none, and rejects a VirtualMachine that sets maxGuest.
  */
 export function isMemoryPluggable(instanceSpec: Json): boolean {
   const bytes = parseQuantity(readMemorySize(instanceSpec) ?? "") ?? 0;

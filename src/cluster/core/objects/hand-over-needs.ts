@@ -1,20 +1,20 @@
 /**
- * What planned work has to wait for although a guest's standby is in sync. A takeover after a fault waits for none of it.
+ * Preconditions for planned disruptions, beyond an in-sync standby. A takeover after a fault ignores them.
  *
- * Both say what the guest lacks, in words that go on after "it waits for"; undefined when it lacks nothing.
+ * Both functions return the unmet precondition as a phrase that follows "it waits for", or undefined.
  */
 import { type PairReport } from "./cluster-objects.ts";
 
-/** What the guest lacks to survive the loss of either side. After such a loss it stands still until the quorum has agreed. */
+/** Checks that the guest can survive the loss of either side, after which it is paused until the quorum agrees. */
 export function findLack(primary: PairReport | undefined): string | undefined {
   const isUnheard = primary?.conditions.some(({ type, status }) => type === "QuorumReachable" && status === "False");
-  return isUnheard === true ? "an answer of the quorum" : undefined;
+  return isUnheard === true ? "a response from the quorum" : undefined;
 }
 
-/** What the guest lacks to be handed over. If clients cannot reach it on the other node, it is better off where it is. */
+/** Also checks that clients can reach the guest on the other node. */
 export function findLackToMove(primary: PairReport | undefined, standby: PairReport | undefined): string | undefined {
   const isUplinkDown = ({ component, state }: NonNullable<PairReport["faults"]>[number]): boolean =>
     component.startsWith("uplink/") && state === "OutOfService";
   const fault = standby?.faults?.find(isUplinkDown);
-  return findLack(primary) ?? (fault && `a way to its clients on ${fault.node} (${fault.message})`);
+  return findLack(primary) ?? (fault && `a working uplink on ${fault.node} (${fault.message})`);
 }

@@ -1,4 +1,4 @@
-/** The containers that KubeVirt asks before it starts a guest, as an annotation names them. */
+/** KubeVirt's hook sidecar annotation. */
 import { isJson, readPath, readText } from "../../../lib/json-merge.ts";
 
 export const HOOK_ANNOTATION = "hooks.kubevirt.io/hookSidecars";
@@ -8,7 +8,7 @@ export function listHookSidecars(annotations: Readonly<Record<string, string>>):
     const parsed: unknown = JSON.parse(annotations[HOOK_ANNOTATION] ?? "[]");
     return Array.isArray(parsed) ? parsed : [];
   } catch {
-    return []; // KubeVirt refuses it in words of its own.
+    return []; // KubeVirt rejects the annotation with its own error.
   }
 }
 

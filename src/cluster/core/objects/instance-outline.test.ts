@@ -21,15 +21,15 @@ test.each([
   { when: "an older model", labels: ["cpu-model/Haswell", "cpu-feature/avx"], fits: false },
   { when: "only a later machine type", labels: ["machine-type/pc-q35-10.0"], fits: false },
   { when: "no labels of KubeVirt", labels: [], fits: true },
-])("whether a guest that runs with host-model can go on at a node with $when", ({ labels, fits }) => {
+])("compatibility of a host-model guest with a node with $when", ({ labels, fits }) => {
   expect(canBe(nodeWith(...labels), machineOf("host-model"))).toBe(fits);
 });
 
-test("a guest with a named model keeps it, and needs nothing of its node's own", () => {
+test("a guest with a named model keeps it, and needs no host features", () => {
   expect(machineOf("Haswell")).toEqual({ type: "pc-q35-9.2", cpuModel: "Haswell" });
 });
 
-test("a guest that KubeVirt has brought from an older node needs only what it runs with", () => {
+test("a guest that KubeVirt has migrated from an older node needs only what it runs with", () => {
   const running = { type: "pc-q35-9.2", cpuModel: "Haswell", cpuFeatures: ["avx", "hypervisor"], facts: {} };
   const machine = refineRunningModel(machineOf("host-model"), running, source);
   expect(canBe(nodeWith("cpu-model/Haswell", "cpu-feature/avx"), machine)).toBe(true);

@@ -1,4 +1,4 @@
-/** What the operator keeps of an ordinary instance: enough to tell whether its guest can be protected while it runs. */
+/** Cached summary of an unprotected VMI, with the fields that decide whether live protection is possible. */
 import { isJson, type Json, readObjects, readPath, readText } from "../../../lib/json-merge.ts";
 import { readMemorySize, readSockets } from "./guest-size.ts";
 import { parseQuantity } from "../../../lib/quantity.ts";
@@ -15,12 +15,12 @@ export type PluggableParts = {
 };
 
 export type InstanceOutline = PluggableParts & {
-  /** With its version, if KubeVirt has told it. */
+  /** Versioned, if KubeVirt has reported the version. */
   readonly machineType: string | undefined;
   readonly cpuModel: string | undefined;
   readonly firmwareUuid: string | undefined;
   readonly firmwareSerial: string | undefined;
-  /** Processors or memory were plugged in since the start, or are about to be. */
+  /** CPUs or memory have been hotplugged, or are about to be. */
   readonly isResized: boolean;
   readonly isPaused: boolean;
   /** KubeVirt is migrating the instance. */
@@ -40,7 +40,7 @@ export const readPluggableParts = (spec: Json): PluggableParts => ({
 const countInCpu = (spec: Json, field: string): number =>
   Math.max(1, Number(readPath(spec, "domain", "cpu", field) ?? 1));
 
-/** A text that changes whenever a volume or an interface is plugged in or out. */
+/** Returns a fingerprint that changes whenever a volume or interface is hotplugged or unplugged. */
 export const nameDevices = ({ volumes, interfaces }: PluggableParts): string =>
   `${volumes.toSorted().join(", ")}; ${interfaces.toSorted().join(", ")}`;
 

@@ -1,7 +1,7 @@
 /**
- * The command that changes the KubeVirt object of a cluster, in the way in which it stays changed. On OpenShift and elsewhere the
- * object belongs to a HyperConverged, whose operator takes back what anybody else writes; it adds what an annotation of its own
- * object says, as a JSON patch. Tools that go by Git take changes back, too.
+ * Advice on making a persistent change to the KubeVirt object. On OpenShift and elsewhere it is owned by a
+ * HyperConverged, whose operator reverts direct changes but applies a JSON patch from an annotation. GitOps tools also
+ * revert changes.
  */
 import { isJson, type Json, readPath } from "../../../lib/json-merge.ts";
 import { type KubeVirt } from "./object-views.ts";
@@ -9,7 +9,7 @@ import { findGitTool } from "./owners.ts";
 
 /** `at` is below spec.configuration. */
 export type KubeVirtChange =
-  /** One more member of a list, which may not be there yet. */
+  /** Appends to a list, creating it if necessary. */
   | { readonly at: readonly string[]; readonly member: string }
   /** The value replaces whatever is at the path. */
   | { readonly at: readonly string[]; readonly value: Json };
@@ -23,14 +23,14 @@ export function adviseChange(kubevirt: KubeVirt, change: KubeVirtChange): string
     const operations = JSON.stringify([encodeOperation(kubevirt, change)]);
     return (
       `kubectl annotate -n ${namespace} hyperconverged ${owner.name} '${PATCH_ANNOTATION}=${operations}' ` +
-      "(if it has this annotation, add the operation to its list; its operator takes a change of the KubeVirt object back)"
+      "(if it has this annotation, add the operation to its list; its operator reverts direct changes to the KubeVirt object)"
     );
   }
   const patch = JSON.stringify({ spec: { configuration: encodeMerge(kubevirt, change) } });
   const keeper = owner === undefined ? findGitTool(kubevirt.metadata) : `${owner.kind} ${owner.name}`;
   return keeper === undefined
     ? `kubectl -n ${namespace} patch kubevirt ${name} --type=merge -p '${patch}'`
-    : `${keeper} owns KubeVirt ${name} and would take a patch back: set there ${patch}`;
+    : `${keeper} owns KubeVirt ${name} and would revert a patch; set this there: ${patch}`;
 }
 
 export const adviseGate = (kubevirt: KubeVirt, gate: string): string =>
@@ -43,7 +43,7 @@ const read = ({ spec }: KubeVirt, path: readonly string[]): unknown => readPath(
 const nest = (path: readonly string[], value: unknown): unknown =>
   path.reduceRight((inner: unknown, key) => ({ [key]: inner }), value);
 
-/** A merge patch replaces a list whole, so it repeats the present members. Objects are merged, and null removes a field. */
+/** A merge patch replaces an entire list, so it repeats the current members. Objects are merged, and null removes a field. */
 function encodeMerge(kubevirt: KubeVirt, change: KubeVirtChange): unknown {
   const before = read(kubevirt, change.at);
   if ("member" in change) {
@@ -53,7 +53,7 @@ function encodeMerge(kubevirt: KubeVirt, change: KubeVirtChange): unknown {
   return nest(change.at, { ...Object.fromEntries(others.map((key) => [key, null])), ...change.value });
 }
 
-/** A JSON patch adds to what is there: the place is the first part of the path that is missing. */
+/** A JSON patch needs an existing parent, so it targets the first missing path segment. */
 function encodeOperation(kubevirt: KubeVirt, change: KubeVirtChange): Json {
   const missingAt = change.at.findIndex((_, index) => read(kubevirt, change.at.slice(0, index + 1)) === undefined);
   const depth = missingAt < 0 ? change.at.length : missingAt + 1;

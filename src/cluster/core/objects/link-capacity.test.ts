@@ -24,7 +24,7 @@ test.each<{ readonly when: string; readonly uses: readonly PairTraffic[]; readon
   { when: "somebody waits, for reasons of his own", uses: [use(100, { isLate: true }), use(50)] },
   { when: "its guests are elsewhere", uses: [use(900, { isLate: true, nodes: ["node-b", "node-c"] })] },
   { when: "more is declared than was measured", uses: [use(900, { isLate: true })], declared: "5000" },
-])("there is room: $when", ({ uses, declared }) => {
+])("capacity is available: $when", ({ uses, declared }) => {
   expect(isFull(uses, declared)).toBe(false);
 });
 
@@ -34,7 +34,7 @@ test.each<{ readonly when: string; readonly uses: readonly PairTraffic[]; readon
   { when: "many together", uses: [use(300), use(200), use(250, { isLate: true })] },
   { when: "what is declared is used up, though nobody waits yet", uses: [use(400), use(350)], declared: "1000" },
   { when: "what is declared is no number", uses: [use(900, { isLate: true })], declared: "plenty" },
-])("there is none: $when", ({ uses, declared }) => {
+])("capacity is exhausted: $when", ({ uses, declared }) => {
   expect(isFull(uses, declared)).toBe(true);
 });
 

@@ -1,33 +1,33 @@
 /**
- * Whether a node's links have room for the checkpoints of one more guest.
+ * Admission check: do a node's replication links have capacity for another guest's checkpoints?
  *
- * Known is what engines put on the links now, and the most that a node was ever seen to send within a second or so: the first copy
- * of every guest is sent as fast as it goes. That is the least a link can carry and need not be the most, so a measured link counts
- * as full only if it shows: a guest's answers wait for longer than its bound while checkpoints take most of what was ever sent. A
- * capacity that a person declares is believed, and kept free beforehand.
+ * The inputs are current engine traffic and the node's peak rate over about a second, which the unthrottled initial
+ * sync provides. That peak is only a lower bound, so a measured link counts as saturated only if a guest exceeds its
+ * latency bound while checkpoints use most of the peak. A declared capacity is trusted, and headroom is reserved in
+ * advance.
  *
- * Only a guest that is placed for the first time is turned away. One that lost a side gets another wherever it can.
+ * Only initial placements are rejected. A lost side is replaced wherever possible.
  */
 import { LINK_CAPACITY_ANNOTATION } from "../../../api/requests.ts";
 import { type ClusterNode } from "./cluster-objects.ts";
 import { listNodesOf } from "./neighbours.ts";
 import { listLatest, type PairLike } from "./pair-brief.ts";
 
-/** What the GuestPair of one guest says about the links that the guest uses. */
+/** A guest's link usage, from its GuestPair. */
 export type PairTraffic = {
   readonly guest: string;
   readonly nodes: readonly string[];
   readonly mibPerSecond: number;
-  /** Whether answers of the guest wait longer than its latency bound. */
+  /** True if the guest exceeds its latency bound. */
   readonly isLate: boolean;
-  /** The most that each of its nodes was seen to send. */
+  /** Peak send rate of each node. */
   readonly peaks: ReadonlyMap<string, number>;
 };
 
-/** The rest is for waves, and for copies to standbys that were lost. */
+/** The remainder is headroom for bursts and resyncs. */
 const SHARE_FOR_CHECKPOINTS = 0.7;
 
-/** Lists only pairs whose traffic was measured. If a thousand guests are made at once, none of them is. */
+/** Lists only pairs whose traffic was measured. If a thousand guests are created at once, none of them is. */
 export const listLinkUses = (pairs: readonly PairLike[]): readonly PairTraffic[] =>
   pairs.filter(({ status }) => status?.sides?.some(({ traffic }) => traffic !== undefined) === true).map(readLinkUse);
 
@@ -46,7 +46,7 @@ function readLinkUse(pair: PairLike): PairTraffic {
   };
 }
 
-/** For each node without room: what is wrong with its links, with the remedy. */
+/** Returns the problem and its remedy for each node whose links are saturated. */
 export function listFullLinks(
   uses: readonly PairTraffic[],
   nodes: readonly ClusterNode[],
@@ -71,16 +71,16 @@ function sayFull(uses: readonly PairTraffic[], node: ClusterNode): string | unde
     return undefined;
   }
   const [loudest] = uses.toSorted((one, other) => other.mibPerSecond - one.mibPerSecond);
-  const whence = declared === undefined ? "the most they were seen to carry" : "as is declared";
+  const whence = declared === undefined ? "measured peak" : "declared";
   // The message does not contain the used bandwidth, because that changes all the time.
   return (
-    `its links (${Math.round(capacity)} MiB/s, ${whence}) are full of checkpoints, most of all those of ${loudest?.guest ?? ""}: ` +
-    `move guests away, let it write less, or give the links more and say how much (annotation ${LINK_CAPACITY_ANNOTATION} of ` +
+    `its links (${Math.round(capacity)} MiB/s, ${whence}) are saturated by checkpoints, mainly from ${loudest?.guest ?? ""}: ` +
+    `move VMs away, reduce that VM's writes, or add bandwidth and declare it (annotation ${LINK_CAPACITY_ANNOTATION} of ` +
     "the node)"
   );
 }
 
-/** The capacity that a person has declared, in MiB per second. */
+/** Reads the declared capacity, in MiB/s. */
 export function readLinkCapacity(node: ClusterNode | undefined): number | undefined {
   const value = Number(node?.metadata.annotations?.[LINK_CAPACITY_ANNOTATION] ?? "");
   return value > 0 && Number.isFinite(value) ? value : undefined;

@@ -6,7 +6,7 @@ const find = (mark: string | undefined): ReturnType<typeof findMaintenance> =>
     metadata: { name: "node-a", annotations: mark === undefined ? {} : { "twinrun.dev/maintenance": mark } },
   });
 
-test("a mark says who, since when and why; one in other words is a reason", () => {
+test("the annotation records who, since when and why; free text is read as the reason", () => {
   const maintenance = { by: "root", since: "2026-01-31T08:30:00Z", reason: "kernel", wasCordoned: true };
   expect(find(encodeMaintenance(maintenance))).toEqual(maintenance);
   expect(nameMaintenance("node-a", maintenance)).toBe("node-a@2026-01-31T08:30:00Z");

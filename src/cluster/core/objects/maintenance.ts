@@ -1,6 +1,6 @@
 /**
- * The maintenance of a node: a mark on the Node, put there together with a cordon and taken away at the end. The operator only
- * reads it, so that it needs no right to change nodes.
+ * Node maintenance annotation, set together with a cordon and removed afterwards. The operator only reads it, so it
+ * needs no permission to modify nodes.
  */
 import { MAINTENANCE_ANNOTATION } from "../../../api/requests.ts";
 import { isJson, readPath, readText } from "../../../lib/json-merge.ts";
@@ -8,7 +8,7 @@ import { type ClusterObject } from "./cluster-objects.ts";
 
 export type Maintenance = {
   readonly by: string;
-  /** ISO 8601; empty when the mark does not say. */
+  /** ISO 8601, or empty if unknown. */
   readonly since: string;
   readonly reason: string;
   /** The node was cordoned before the maintenance, and stays cordoned after it. */
@@ -17,7 +17,7 @@ export type Maintenance = {
 
 export const encodeMaintenance = (maintenance: Maintenance): string => JSON.stringify(maintenance);
 
-/** Undefined when the node is not in maintenance. A mark that cannot be parsed counts as maintenance, too. */
+/** Undefined when the node is not in maintenance. An annotation that cannot be parsed counts as maintenance, too. */
 export function findMaintenance(node: Pick<ClusterObject, "metadata"> | undefined): Maintenance | undefined {
   const text = node?.metadata.annotations?.[MAINTENANCE_ANNOTATION];
   if (text === undefined) {
@@ -41,5 +41,5 @@ function parseMark(text: string): unknown {
   }
 }
 
-/** Names this maintenance among all that the node has had: what was said of an earlier one does not count. */
+/** Identifies one maintenance window, so that reports about an earlier one are ignored. */
 export const nameMaintenance = (node: string, { since }: Maintenance): string => `${node}@${since}`;

@@ -1,43 +1,43 @@
-/** The notes of a pair (guest-notes.ts) about a guest that was protected while it ran. */
+/** Live protection state in a pair's notes (guest-notes.ts). */
 import { type LiveProtectionReason, LIVE_PROTECTION_REASONS } from "../../../api/live-protection.ts";
 import { isJson, type Json, readObject, readPath, readText } from "../../../lib/json-merge.ts";
 
-/** Why a guest cannot be protected while it runs, or why an attempt has failed. */
+/** The reason why live protection is impossible or an attempt failed. */
 export type Hindrance = {
   readonly reason: LiveProtectionReason;
-  /** Says why, and what helps other than a restart. */
+  /** The cause, and any remedy other than a restart. */
   readonly message: string;
   readonly neededPauseMs?: number | undefined;
 };
 
 const SEQUELS = ["retry", "beginAnew", "refuse"] as const;
 
-/** What follows a failed attempt: another one on the same nodes, a new look at the guest and the nodes, or nothing. */
+/** `sequel` is the next step: retry on the same nodes, re-evaluate the guest and the nodes (`beginAnew`), or refuse. */
 export type Setback = Hindrance & { readonly sequel: (typeof SEQUELS)[number] };
 
-/** The attempt that is under way. The note goes when the guest has arrived, or with the pair. */
+/** The attempt in progress. Removed when the migration completes, or with the pair. */
 export type MigrationNote = {
-  /** Unique among all attempts for the guest, because agents remember how far each one came. */
+  /** Unique among all attempts for the guest, because agents record each attempt's progress. */
   readonly attempt: string;
   /** Counts the attempts for this instance, from 1. */
   readonly number: number;
   readonly since: string;
-  /** The uid of the ordinary instance. */
+  /** The UID of the original VMI. */
   readonly instanceUid: string;
-  /** The volumes and interfaces that the instance had when the pair was made; see nameDevices. */
+  /** The volumes and interfaces that the instance had when the pair was created; see `nameDevices`. */
   readonly devices?: string | undefined;
   /** The ProtectedVM's generation when the attempt began. */
   readonly generation: number;
   readonly maxPauseMs: number;
-  /** Why the operator has called the attempt off. */
+  /** The reason why the operator cancelled the attempt. */
   readonly callOff?: Setback | undefined;
-  /** Why the pair is being taken apart. It is noted only when the guest has stayed for certain. */
+  /** The reason why the pair is being torn down. Set only once the guest is known to have stayed at the source. */
   readonly end?: Setback | undefined;
 };
 
-/** The machine that the guest was in its ordinary instance. The note is empty once the guest has shut down. */
+/** The guest's machine in its original VMI. Empty once the guest has shut down. */
 export type RunningNote = {
-  /** As api/running-machine.ts has accepted it; absent until the source's agent has told it in this attempt. */
+  /** Validated by api/running-machine.ts. Absent until the source's agent reports it in this attempt. */
   readonly description?: string | undefined;
   /** MAC addresses by the name of the interface. */
   readonly macs?: Json | undefined;

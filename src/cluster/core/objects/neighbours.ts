@@ -1,6 +1,6 @@
 /**
- * Other ProtectedVMs of a guest's namespace, read as somebody's newer or older version wrote them. What they mean for the guest:
- * its group (guest-group.ts), those it shares no node with (anti-affinity.ts) and those that start before it (start-order.ts).
+ * Other ProtectedVMs in a guest's namespace, typed loosely to tolerate version skew. Used for failover groups
+ * (guest-group.ts), anti-affinity (anti-affinity.ts) and start order (start-order.ts).
  */
 import { type ObjectMeta } from "../../../api/object-meta.ts";
 import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
@@ -25,7 +25,7 @@ export type Neighbour = {
   readonly pair: PairLike | undefined;
 };
 
-/** Orders guests by age, the oldest first. Of two guests the younger one has to give way to the older one. */
+/** Orders guests oldest first. In a conflict, the older guest wins. */
 export function compareAge({ metadata: one }: NeighbourVm, { metadata: other }: NeighbourVm): number {
   const [first, second] = [one, other].map(({ creationTimestamp = "", uid = "" }) => `${creationTimestamp} ${uid}`);
   return (first ?? "").localeCompare(second ?? "");

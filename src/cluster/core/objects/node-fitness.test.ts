@@ -31,23 +31,23 @@ const isLost = (agents: readonly Pod[]): boolean => {
   return awaySinceMs !== undefined && nowMs - awaySinceMs >= LOSS_GRACE_MS;
 };
 
-test("a node whose agent works is not away", () => {
+test("a node with a ready agent is available", () => {
   const state = readNodeState("node-a", [node], [buildAgent({ status: "True", since: bootedAt })]);
   expect(state).toMatchObject({ obstacle: undefined, awaySinceMs: undefined });
 });
 
-test("a node is lost when its agent has not been ready for longer than the grace", () => {
+test("a node is lost when its agent has not been ready for longer than the grace period", () => {
   expect(isLost([buildAgent({ status: "False", since: at(-LOSS_GRACE_MS) })])).toBe(true);
   expect(isLost([buildAgent({ status: "False", since: at(-LOSS_GRACE_MS / 2) })])).toBe(false);
 });
 
-test("an agent that is being replaced has been away for a moment, however long it was ready before", () => {
+test("an agent that is being replaced has been unavailable only briefly, however long it was ready before", () => {
   const going = buildAgent({ status: "True", since: bootedAt }, at(35_000));
   expect(isLost([going])).toBe(false);
   expect(isLost([going, buildAgent({ status: "False", since: at(-1_000) })])).toBe(false);
 });
 
-test("a successor that has waited for an hour has not been away; one that does not run has", () => {
+test("a successor that has waited for an hour is available, unless it is not running", () => {
   const waited = buildAgent({ status: "False", since: bootedAt });
   const withContainer = (state: object): Pod => ({
     ...waited,
@@ -57,11 +57,11 @@ test("a successor that has waited for an hour has not been away; one that does n
   expect(isLost([withContainer({})])).toBe(true);
 });
 
-test("one that ought to have ended long ago is lost with its node", () => {
+test("an agent that is stuck terminating is lost with its node", () => {
   expect(isLost([buildAgent({ status: "True", since: bootedAt }, at(-LOSS_GRACE_MS))])).toBe(true);
 });
 
-test("a node names the interfaces by which clients come, or none", () => {
+test("a node may declare its uplinks", () => {
   const withUplinks = (value: string): ClusterNode => ({
     ...node,
     metadata: { ...node.metadata, annotations: { "twinrun.dev/uplinks": value } },

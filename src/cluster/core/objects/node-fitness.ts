@@ -1,15 +1,15 @@
 /**
- * Whether a node can have a side of a guest, and for how long it could not.
+ * Node eligibility and availability.
  *
- * Two questions that are not the same: a node is *eligible* when a side may be placed on it, and *lost* when a side that is on
- * it has to be given up. A cordoned node is neither. A node that went away is lost only after a grace, for most of them come
- * back: an agent that is replaced takes seconds, a host that boots takes a minute or two.
+ * A node is *eligible* if a side may be placed on it, and *lost* if its sides must be replaced. A cordoned node is
+ * neither. An unavailable node is lost only after a grace period, because most recover: replacing an agent takes
+ * seconds, and a reboot a minute or two.
  */
 import { REPLICATION_LINKS_ANNOTATION, UPLINKS_ANNOTATION } from "../../../api/requests.ts";
 import { type ClusterNode, findCondition, isGoing, type Pod } from "./cluster-objects.ts";
 import { findMaintenance } from "./maintenance.ts";
 
-/** How long a side's node or agent may be away before another node takes its place. */
+/** Time that a side's node or agent may be unavailable before the side is replaced. */
 export const LOSS_GRACE_MS = 60_000;
 
 const SCHEDULABLE_LABEL = "kubevirt.io/schedulable";
@@ -17,11 +17,11 @@ const SCHEDULABLE_LABEL = "kubevirt.io/schedulable";
 export type NodeState = {
   readonly name: string;
   readonly node: ClusterNode | undefined;
-  /** Why no new side may be placed on the node; undefined for an eligible node. */
+  /** The reason why the node is ineligible, if it is. */
   readonly obstacle: string | undefined;
-  /** Whether nothing but a ready agent is missing there, as while it is replaced. */
+  /** True if only a ready agent is missing, as during an agent replacement. */
   readonly lacksAgent: boolean;
-  /** Since when nothing on the node can be expected to answer, in milliseconds since 1970; undefined while the node answers. */
+  /** Unix time in ms since which the node or its agent has been unavailable, if it is. */
   readonly awaySinceMs: number | undefined;
 };
 
@@ -40,13 +40,13 @@ export function readNodeState(name: string, nodes: readonly ClusterNode[], agent
 export const isNodeReady = (node: ClusterNode | undefined): boolean =>
   node !== undefined && findCondition(node, "Ready")?.status === "True";
 const isOn = (pod: Pod, node: string): boolean => pod.spec?.nodeName === node;
-/** Whether the pod of an agent answers for its node: it is ready, and not being deleted. */
+/** True if the agent pod is ready and not terminating. */
 export const isWorkingAgent = (pod: Pod): boolean => !isGoing(pod) && findCondition(pod, "Ready")?.status === "True";
 
-/** Why no side may be placed on a node; the first reason that is found. */
+/** The first reason found why no side may be placed on a node. */
 export type NodeObstacle = "notReady" | "maintained" | "cordoned" | "notSchedulable" | "agentMissing" | "agentNotReady";
 
-/** `agents` are pods of agents, on whichever node. */
+/** `agents` may include pods on other nodes. */
 export function findNodeObstacle(node: ClusterNode, agents: readonly Pod[]): NodeObstacle | undefined {
   if (!isNodeReady(node)) {
     return "notReady";
@@ -71,9 +71,9 @@ const OBSTACLE_TEXTS: Readonly<Record<NodeObstacle, string>> = {
   notReady: "it is not Ready",
   maintained: "it is in maintenance",
   cordoned: "it is cordoned",
-  notSchedulable: `KubeVirt does not run guests on it (label ${SCHEDULABLE_LABEL})`,
-  agentMissing: "no agent of Twinrun is ready on it",
-  agentNotReady: "no agent of Twinrun is ready on it",
+  notSchedulable: `KubeVirt does not run VMs on it (label ${SCHEDULABLE_LABEL})`,
+  agentMissing: "it has no ready Twinrun agent",
+  agentNotReady: "it has no ready Twinrun agent",
 };
 
 function sayObstacle(node: ClusterNode, obstacle: NodeObstacle | undefined): string | undefined {
@@ -83,7 +83,7 @@ function sayObstacle(node: ClusterNode, obstacle: NodeObstacle | undefined): str
   return readLinks(node).length === 0 ? "it has no InternalIP" : undefined;
 }
 
-/** While an agent is replaced there are two pods: the newest news counts. Without any pod nothing is known. */
+/** During an agent replacement there are two pods, and the latest time counts. Without any pod the state is unknown. */
 function findAbsence(node: ClusterNode, agent: Pod | undefined, agents: readonly Pod[]): number | undefined {
   const ready = findCondition(node, "Ready");
   if (ready?.status !== "True") {
@@ -98,11 +98,11 @@ function findAbsence(node: ClusterNode, agent: Pod | undefined, agents: readonly
   return times.length === 0 ? undefined : Math.max(...times);
 }
 
-/** A successor is not ready for as long as it waits for its turn, during which the agent before it answers for the node. */
+/** A successor is not ready while it waits for the previous agent, which still serves the node. */
 const isStarting = ({ status }: Pod): boolean =>
   status?.containerStatuses?.some(({ started, state }) => started === false && state?.running !== undefined) === true;
 
-/** A pod that goes is Ready to its last moment, which is its deletionTimestamp, in the future at first. */
+/** A terminating pod stays Ready until its deletionTimestamp, which is initially in the future. */
 function findEnd(pod: Pod): number | undefined {
   const ready = findCondition(pod, "Ready");
   const since = ready?.status === "True" ? pod.metadata.deletionTimestamp : ready?.lastTransitionTime;
@@ -128,7 +128,7 @@ function readLinks(node: ClusterNode): readonly NodeLink[] {
 
 const UPLINKS_MAX = 8;
 
-/** The interfaces over which clients reach guests of the node; none where it does not say. */
+/** Reads the declared interfaces through which clients reach the node's guests. */
 export function readUplinkAnnotation(node: ClusterNode | undefined): readonly string[] {
   const declared = node?.metadata.annotations?.[UPLINKS_ANNOTATION] ?? "";
   const names = declared.split(",").map((name) => name.trim());

@@ -1,6 +1,6 @@
 /**
- * What a Node says of its hardware: the conditions that node-problem-detector sets, and the parts that a person has it ignore. The
- * operator reads them, so that agents need no right to read nodes.
+ * Hardware information on a Node: node-problem-detector's conditions and the annotation of ignored parts. The operator
+ * reads them, so agents need no permission to read nodes.
  */
 import { type HardwareFault } from "../../../api/hardware-fault.ts";
 import { IGNORE_HARDWARE_ANNOTATION } from "../../../api/requests.ts";
@@ -8,11 +8,11 @@ import { encodeTime } from "../../../lib/encode-time.ts";
 import { HARDWARE_CODES, isIgnoredPart, rankHardwareFaults } from "../faults/hardware-faults.ts";
 import { type ClusterNode } from "./cluster-objects.ts";
 
-/** The kernel hangs, or the firmware reports a fatal error: neither passes by itself. */
+/** The kernel hangs, or the firmware reports a fatal error: neither clears by itself. */
 const PREDICTING = ["KernelDeadlock", "CperHardwareErrorFatal"];
 /** These are set for any mount, also for the volume of another pod, and stay set. */
 const OF_ANY_MOUNT = ["ReadonlyFilesystem", "XfsShutdown"];
-/** Its other conditions, and those of plugins that are named in the same way. */
+/** The detector's other conditions, and those of plugins that are named in the same way. */
 const OTHERS = /^(Frequent|Corrupt)\w{1,80}$|^\w{1,80}(Problem|Unhealthy)$/;
 
 const IGNORED_MAX = 32;
@@ -25,7 +25,7 @@ export function readIgnoredParts(node: Pick<ClusterNode, "metadata"> | undefined
   return names.filter((name) => name !== "" && name.length <= 253).slice(0, IGNORED_MAX);
 }
 
-/** What the node's agent has `reported` and what its conditions say, without what is to be ignored. */
+/** Merges the agent's `reported` faults with the node's conditions, and drops ignored parts. */
 export function listNodeFaults(
   node: ClusterNode | undefined,
   reported: readonly HardwareFault[] = [],

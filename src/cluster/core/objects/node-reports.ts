@@ -14,8 +14,9 @@ export function findNodeReport(node: string, agents: readonly Pod[]): NodeReport
 }
 
 /**
- * Why no new replica may be placed on the node. Missing fallback trackers are no reason, because the dirty log needs nothing of
- * the node. Nor is an error under a seccomp filter: engines are privileged, and run without that filter.
+ * Returns the probe failure that blocks new replicas on the node. Missing fallback trackers do not count, because the
+ * dirty log has no node requirements. Nor does an error under a seccomp filter, because engines are privileged and run
+ * without it.
  */
 export function findProbeObstacle(node: string, agents: readonly Pod[]): string | undefined {
   const report = findNodeReport(node, agents);

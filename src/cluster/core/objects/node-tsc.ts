@@ -1,4 +1,4 @@
-/** Which TSC frequencies a node can give a VM, by KubeVirt's node labels. All frequencies are in Hz. */
+/** TSC frequency compatibility, based on KubeVirt's node labels. All frequencies are in Hz. */
 import { isJson, type Json, readObjects, readPath } from "../../../lib/json-merge.ts";
 import { isWithinTscTolerance, parseTscFrequency } from "../../../lib/tsc.ts";
 import { type ClusterNode } from "./cluster-objects.ts";
@@ -16,7 +16,7 @@ export function canProvideTsc(node: ClusterNode, frequency: number): boolean {
   return own === undefined || isWithinTscTolerance(frequency, own) || (isScalable(node) && frequency < own);
 }
 
-/** Why a VM could not keep its TSC frequency on both nodes; undefined if it can. */
+/** Explains why a VM could not keep its TSC frequency on both nodes; undefined if it can. */
 export function findTscConflict(instanceSpec: Json, first: ClusterNode, second: ClusterNode): string | undefined {
   const [one, other] = [readFrequency(first), readFrequency(second)];
   if (one === undefined || other === undefined || isWithinTscTolerance(one, other)) {

@@ -1,6 +1,6 @@
 /**
- * The part of other people's objects that the command line and the web console show. Everything is optional that an API server may
- * leave out, so that no view fails for an object that is older or newer than expected.
+ * Types for the object fields that the CLI and the console display. Fields that an API server may omit are optional, so
+ * that views tolerate older and newer objects.
  */
 import { type DrPolicy, type DrPolicyStatus } from "../../../api/dr-policy.ts";
 import { type ObjectMeta } from "../../../api/object-meta.ts";
@@ -86,7 +86,7 @@ export type ShownVirtualMachine = ObjectHead & {
   };
 };
 
-/** events.k8s.io/v1; what older recorders write stands in the deprecated fields. */
+/** events.k8s.io/v1. Older recorders use the deprecated fields. */
 export type KubeEvent = ObjectHead & {
   readonly eventTime?: string | null;
   readonly reason?: string;
@@ -101,7 +101,7 @@ export type KubeEvent = ObjectHead & {
   readonly deprecatedLastTimestamp?: string | null;
 };
 
-/** When the event was seen last; older recorders write that in another field. */
+/** Returns the time of the last occurrence. Older recorders store it in other fields. */
 export function findEventTime(event: KubeEvent): string | undefined {
   const times = [
     event.series?.lastObservedTime,
@@ -113,7 +113,6 @@ export function findEventTime(event: KubeEvent): string | undefined {
   return times.find((time) => typeof time === "string" && time !== "") ?? undefined;
 }
 
-/** How often the event was seen. */
 export const countOccurrences = ({ series, deprecatedCount }: KubeEvent): number =>
   series?.count ?? deprecatedCount ?? 1;
 

@@ -1,6 +1,6 @@
 /**
- * A dead operator cannot retract the status that it wrote. Readers therefore check its Lease, and show as Unknown whatever nobody
- * keeps up to date. The stored objects are not changed.
+ * Status masking during an operator outage. A dead operator cannot retract its status, so readers check its Lease and
+ * show stale conditions as Unknown. The stored objects are not changed.
  */
 import { type Condition } from "../../../api/conditions.ts";
 import { OPERATOR_LEASE } from "../../../api/custom-resource.ts";

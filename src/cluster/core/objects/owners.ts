@@ -1,4 +1,4 @@
-/** Tools that put objects back as Git has them. */
+/** Detection of GitOps tools, which revert manual changes. */
 import { type ObjectMeta } from "../../../api/object-meta.ts";
 
 const MARKS: readonly { readonly tool: "Argo CD" | "Flux"; readonly keys: readonly string[] }[] = [

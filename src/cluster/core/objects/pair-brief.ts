@@ -1,4 +1,4 @@
-/** A pair in a few words, for whoever has to do with another one. */
+/** Summary of a pair, for decisions about other pairs. */
 import { type GuestPairSpec, type GuestPairStatus } from "../../../api/guest-pair.ts";
 import { type HardwareFault } from "../../../api/hardware-fault.ts";
 import { FIRST_RELEASE_PROTOCOL } from "../../../replication/core/messages.ts";
@@ -9,27 +9,26 @@ import { findLack, findLackToMove } from "./hand-over-needs.ts";
 export type PairBrief = {
   readonly guest: string;
   readonly nodes: readonly string[];
-  /** The node that runs it, by its own account. */
+  /** The node that reports running the guest. */
   readonly primary: string | undefined;
   /** The guest would survive the loss of either side, or has nothing to lose because it is off or never ran. */
   readonly isWhole: boolean;
-  /** The engines speak different protocol versions, so the pair becomes whole only when one of its agents is replaced. */
+  /** The engines use different protocol versions, so the pair cannot sync until one of its agents is replaced. */
   readonly isDivided: boolean;
-  /** When its sides were last in sync, or ceased to be. */
+  /** Last transition time of the InSync condition. */
   readonly syncChangedAt: string | undefined;
-  /** What the guest needs before one of its sides may be removed, and before it may be handed over; see hand-over-needs.ts. */
+  /** Unmet preconditions for removing a side and for a switchover; see hand-over-needs.ts. */
   readonly lacks: string | undefined;
   readonly lacksToMove: string | undefined;
   readonly turnAt: string | undefined;
   /** The VM's namespace while the pair has no engines yet; see pair-admission.ts. */
   readonly pendingIn?: string | undefined;
-  /** What the agents of its nodes say of their hardware. */
   readonly hardwareFaults?: readonly HardwareFault[];
 };
 
 type FindVmi = (name: ObjectName) => Vmi | undefined;
 
-/** A GuestPair, checked or as somebody's newer version wrote it. */
+/** A GuestPair that may be unvalidated or written by a newer version. */
 export type PairLike = {
   readonly metadata: {
     readonly name: string;
@@ -88,7 +87,7 @@ function isStandbyEnding({ spec }: PairLike, primary: string, findVmi: FindVmi):
   return vmi !== undefined && isGoing(vmi);
 }
 
-/** A guest rests if it shut itself down, has no engines yet, or does not migrate and neither side has ever read a record. */
+/** A guest is idle if it shut itself down, has no engines yet, or does not migrate and neither side has ever read a record. */
 function rests(pair: PairLike): boolean {
   const reports = pair.status?.sides ?? [];
   const isMigrating = pair.spec?.liveProtection !== undefined;

@@ -1,4 +1,4 @@
-/** Where the owner of a guest allows its sides to be. The sites of a SplitSitePair are looked up here. */
+/** Placement rules for a guest's sides, with the sites of a SplitSitePair resolved. */
 import { type ProtectedVmSpec } from "../../../api/protected-vm.ts";
 import { type SplitSitePair } from "../../../api/split-site-pair.ts";
 import { type ClusterNode } from "./cluster-objects.ts";
@@ -10,9 +10,9 @@ export type Sites = readonly Site[];
 export type PlacementRule =
   | { readonly tag: "nodes"; readonly names: readonly string[] }
   | { readonly tag: "labels"; readonly nodeSelector: Labels }
-  /** `tooFar`: why no further guest should be there; those that there are stay. */
+  /** `tooFar` explains why new guests are refused. Existing guests stay. */
   | { readonly tag: "sites"; readonly sites: Sites; readonly tooFar?: string | undefined }
-  /** It is not known at the moment where the sides may be; sides that exist stay where they are. */
+  /** The rule cannot be resolved at the moment. Existing sides stay where they are. */
   | { readonly tag: "unknown"; readonly pair: string };
 
 export function resolvePlacement(
@@ -32,21 +32,20 @@ function findDistance({ metadata, spec, status }: SplitSitePair): string | undef
   const found = status?.conditions?.find(({ type }) => type === "RoundTripWithinBound");
   return found?.status === "False"
     ? `the round trip between the sites of ${metadata.name} is longer than the ${spec.maxRoundTripMs} ms it allows, for the ` +
-        "guests that are there: mend the link, or raise spec.maxRoundTripMs and accept the latency"
+        "VMs that run there: fix the link, or raise spec.maxRoundTripMs and accept the latency"
     : undefined;
 }
 
-/** Every label that is wanted, with its value. */
 export const hasLabels = ({ metadata }: Pick<ClusterNode, "metadata">, wanted: Labels): boolean =>
   Object.entries(wanted).every(([label, value]) => metadata.labels?.[label] === value);
 
-/** A node with the labels of both sites belongs to neither: nobody can say which site would be lost with it. */
+/** A node with the labels of both sites belongs to neither: its failure domain is ambiguous. */
 export function findSite(node: ClusterNode, sites: Sites): Site | undefined {
   const [site, another] = sites.filter(({ nodeSelector }) => hasLabels(node, nodeSelector));
   return another === undefined ? site : undefined;
 }
 
-/** Whether two nodes may have the two sides of one guest. */
+/** Checks that two nodes may host the two sides of one guest. */
 export function canPair(rule: PlacementRule, one: ClusterNode, other: ClusterNode): boolean {
   if (rule.tag !== "sites") {
     return true;
@@ -55,7 +54,7 @@ export function canPair(rule: PlacementRule, one: ClusterNode, other: ClusterNod
   return site !== undefined && otherSite !== undefined && site !== otherSite;
 }
 
-/** False when the owner wants a side elsewhere; a node that nobody can see at the moment is still meant. */
+/** False if the rule excludes the side's node. A missing Node object is assumed to match the selectors. */
 export function isMeant(
   rule: PlacementRule,
   side: { readonly name: string; readonly node: ClusterNode | undefined },

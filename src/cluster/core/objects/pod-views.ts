@@ -1,4 +1,4 @@
-/** The part of pods, and of what makes pods, that the command line and the web console read. */
+/** Types for the pod and workload fields that the CLI and the console read. */
 import { type Json } from "../../../lib/json-merge.ts";
 import { type ClusterObject, type ContainerStatus } from "./cluster-objects.ts";
 import { type KubeCondition } from "./object-views.ts";

@@ -17,9 +17,9 @@ const portName = "quorum";
 const endpointsCountMax = 16;
 
 /**
- * All replicas in an order that stays while they do, those in doubt last. What the API server calls not ready is not left out: it
- * says so of every replica on a node whose kubelet is silent, and we ask each one ourselves. A replica that ends is left out,
- * unless there is no other. Empty: nothing is known, and what was known before should be kept.
+ * Lists all replicas in a stable order, ready ones first. Unready replicas are included, because an unresponsive
+ * kubelet makes all its pods unready and clients probe each replica themselves. Terminating replicas are omitted unless
+ * there are no others. On an empty result, callers should keep their previous endpoints.
  */
 export function listQuorumEndpoints(slices: readonly EndpointSlice[]): readonly QuorumAddress[] {
   const isIpv4Only = slices.some(

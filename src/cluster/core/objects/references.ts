@@ -1,4 +1,4 @@
-/** The Secrets and ConfigMaps a VirtualMachineInstance names: they have to be in its own namespace. */
+/** Secrets and ConfigMaps referenced by a VMI, which must be in its namespace. */
 import { isJson, type Json, mergeJson, readObjects, readText } from "../../../lib/json-merge.ts";
 
 export type Reference = { readonly kind: "Secret" | "ConfigMap"; readonly name: string };

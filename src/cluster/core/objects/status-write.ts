@@ -1,7 +1,7 @@
 /**
- * When a status is worth a write: at once when something is new, once a second at most when only the words of conditions are others
- * (what is waited for changes many times while a side is made), every ten seconds at most when only figures moved. An API server
- * keeps every version of every object for a while; two thousand guests must not fill it with decimals.
+ * Rate limiting of status writes. State changes are written immediately, changes to condition messages at most once a
+ * second (they change often while a side is created), and changes to metrics at most every ten seconds. The API server
+ * retains every object version for a while, which matters with two thousand guests.
  */
 import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import { isSameJson } from "../../../lib/json-merge.ts";
@@ -61,7 +61,7 @@ export function withoutFigures(status: ProtectedVmStatus): unknown {
     hasFigures: checkpoint !== undefined,
     disks: disks?.map(({ name }) => name),
     faults: faults?.map((record) => ({ ...record, count: 0, lastAt: "" })),
-    // A latency in words is a figure too.
+    // This condition's message contains a latency, so it counts as a metric.
     conditions: conditions?.map(({ message, ...rest }) =>
       rest.type === "LatencyWithinBound" ? rest : { ...rest, message },
     ),

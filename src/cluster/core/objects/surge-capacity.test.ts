@@ -18,7 +18,7 @@ const agent = pod(
 );
 const crowded = (...pods: readonly RequestingPod[]) => listCrowdedNodes([node], pods.map(readPodClaim), wanted);
 
-test("a node has room to the last thousandth of a core and the last byte", () => {
+test("capacity is counted to the last millicore and byte", () => {
   expect(crowded(agent, guest("1800m", "3584Mi"))).toEqual([]);
   expect(crowded(agent, guest("1801m", "3584Mi"))).toEqual(["node-a (cpu)"]);
   expect(crowded(agent, guest("1801m", "3585Mi"))).toEqual(["node-a (cpu, memory)"]);
@@ -29,7 +29,7 @@ test("a full node without an agent gets no second one", () => {
   expect(crowded(guest("2", "4Gi"))).toEqual([]);
 });
 
-test("neither the pod that asks nor the successor of an earlier upgrade is in the way", () => {
+test("the preflight pod and the successor of an earlier upgrade are not counted", () => {
   const asking = pod({ containers: [requesting("50m", "96Mi")] }, "upgrade");
   expect(crowded(agent, agent, asking, guest("1800m", "3584Mi"))).toEqual([]);
 });

@@ -1,13 +1,13 @@
 /**
- * Whether each node has room for its next agent beside the present one. Agents have a critical priority, so the scheduler makes room
- * for them by ending other pods, and those may be both sides of a guest.
+ * Capacity check for running a surge agent next to the current one on each node. Agents have a critical priority, so
+ * the scheduler would preempt other pods for them, possibly both sides of a guest.
  */
 import { parseQuantity } from "../../../lib/quantity.ts";
 
 type Quantities = Readonly<Record<string, string | undefined>>;
 type Container = { readonly restartPolicy?: string; readonly resources?: { readonly requests?: Quantities } };
 
-/** What a pod takes of its node. */
+/** The fields that determine a pod's resource requests. */
 export type RequestingPod = {
   readonly metadata: { readonly labels?: Readonly<Record<string, string>> | undefined };
   readonly spec?: {
@@ -30,13 +30,13 @@ type Resource = (typeof RESOURCES)[number];
 /** Cores, bytes, and a number of pods. */
 export type Amounts = Readonly<Record<Resource, number>>;
 
-/** The few things that are kept of each pod of the cluster. */
+/** Compact summary of a pod's requests. */
 export type PodClaim = Amounts & { readonly node: string; readonly component: string | undefined };
 
 const readAmount = (quantities: Quantities | undefined, resource: Resource): number =>
   parseQuantity(quantities?.[resource] ?? "") ?? 0;
 
-/** As the scheduler counts it. */
+/** Sums the requests as the scheduler does. */
 export function readPodClaim({ metadata: { labels = {} }, spec = {} }: RequestingPod): PodClaim {
   const { nodeName = "", containers = [], initContainers = [], overhead, resources } = spec;
   const isSidecar = ({ restartPolicy }: Container): boolean => restartPolicy === "Always";
@@ -50,7 +50,10 @@ export function readPodClaim({ metadata: { labels = {} }, spec = {} }: Requestin
   return { node: nodeName, component, cpu: count("cpu"), memory: count("memory"), pods: 1 };
 }
 
-/** Each node that has an agent and no room for another that requests `wanted`, with what it lacks. `claims`: of unfinished pods. */
+/**
+ * Lists the nodes whose agent leaves no capacity for `wanted`, with the insufficient resources. `claims` excludes
+ * completed pods.
+ */
 export function listCrowdedNodes(
   nodes: readonly OfferingNode[],
   claims: readonly PodClaim[],
@@ -60,7 +63,7 @@ export function listCrowdedNodes(
   return nodes.flatMap(({ metadata: { name }, status }) => {
     const there = byNode.get(name) ?? [];
     const agent = there.find(({ component }) => component === "agent");
-    // The pod that asks this ends first, and so does a successor of an earlier upgrade.
+    // The pod that runs this check exits first, as does the successor of an earlier upgrade.
     const staying = there.filter((claim) => claim === agent || !["agent", "upgrade"].includes(claim.component ?? ""));
     const lacking = RESOURCES.filter((resource) => {
       const needed = staying.reduce((sum, claim) => sum + claim[resource], wanted[resource]);

@@ -1,14 +1,14 @@
 /**
- * Everything in the template of a guest's instances that stands in the way of protection. The operator, doctor, `protect` and
- * `import` all ask here, so that none of them takes a guest that another refuses.
+ * Validation of a VMI template for protection. The operator, doctor, `protect` and `import` share it, so that they
+ * accept the same guests.
  */
 import { type GuestObstacle, listGuestObstacles } from "../../../api/guest-obstacles.ts";
 import { isJson, type Json, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
 import { HOOK_ANNOTATION, listHookSidecars } from "./hook-sidecars.ts";
 
 /**
- * `template` has the `metadata` and `spec` of an instance. `hookMode` is the chart's value hook.mode; where it is undefined, because
- * the user may not see the operator, what depends on it is left to the operator.
+ * `template` has a VMI's `metadata` and `spec`. `hookMode` is the chart value hook.mode. It is undefined if the user
+ * cannot read the operator's workload, which leaves those checks to the operator.
  */
 export function listTemplateObstacles(template: Json, hookMode: string | undefined): readonly GuestObstacle[] {
   const spec = readObject(template, "spec");
@@ -19,7 +19,7 @@ export function listTemplateObstacles(template: Json, hookMode: string | undefin
   ];
 }
 
-/** The obstacles for which a guest is refused, each with its remedy; undefined if there is none. */
+/** Formats the blockers that cause a refusal, with their remedies. Returns undefined if there are none. */
 export function sayRefusal(obstacles: readonly GuestObstacle[]): string | undefined {
   const refused = obstacles.filter(({ severity }) => severity === "refused");
   return refused.length === 0 ? undefined : refused.map(({ message, remedy }) => `${message}; ${remedy}`).join("; ");
@@ -35,7 +35,7 @@ const noBridge: GuestObstacle = {
   code: "HookHasNoWayIn",
   severity: "refused",
   field: "spec.domain.devices.interfaces",
-  message: "it has no interface with bridge binding, by which Twinrun's hook would get at it",
+  message: "it has no interface with bridge binding, which Twinrun's hook requires",
   remedy: "add one or install with hook.mode=Sidecar",
 };
 
@@ -65,6 +65,6 @@ const sidecarWithVolume: GuestObstacle = {
   code: "ObjectIsOfTheNamespace",
   severity: "refused",
   field: `metadata.annotations[${HOOK_ANNOTATION}]`,
-  message: "a hook sidecar of its own names a ConfigMap or PersistentVolumeClaim, which Twinrun does not replicate",
+  message: "one of its hook sidecars references a ConfigMap or PersistentVolumeClaim, which Twinrun does not replicate",
   remedy: "put what it needs into the sidecar's image",
 };

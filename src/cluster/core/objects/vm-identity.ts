@@ -1,5 +1,5 @@
 /**
- * Which VM a ProtectedVM stands for. A VM's id is the uid of its first ProtectedVM; its names, MAC addresses and firmware UUID derive
+ * Stable VM identity. A VM's id is the uid of its first ProtectedVM; its names, MAC addresses and firmware UUID derive
  * from it. A restore from a backup assigns new uids, so the GuestPair stores the id, with the namespace and name of its ProtectedVM.
  *
  * The GuestPair decides, because tenants cannot write it, and because a manifest may come from Git without an id or be a copy.
@@ -25,7 +25,7 @@ export function readAnnotatedId({ name, annotations }: ObjectMeta): string | und
 /** The guest name of a VM that this very object creates. */
 export const newGuestName = ({ name, uid = "" }: ObjectMeta): string => guestNameOf(name, uid);
 
-/** Whether the operator created `object` for a ProtectedVM with this namespace and name. */
+/** True if the operator created `object` for a ProtectedVM with this namespace and name. */
 export const isCreatedFor = (object: Pick<ClusterObject, "metadata">, { namespace = "", name }: ObjectMeta): boolean =>
   object.metadata.annotations?.[vmiAnnotations.protectedVm] === `${namespace}/${name}`;
 

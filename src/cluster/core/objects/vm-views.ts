@@ -1,7 +1,4 @@
-/**
- * ProtectedVMs and GuestPairs as the command line and the web console show them: no field of a newer or older version makes them
- * refuse one.
- */
+/** Loose ProtectedVM and GuestPair types for the CLI and the console, which must tolerate objects from other versions. */
 import { type GuestPairSpec, type GuestPairStatus } from "../../../api/guest-pair.ts";
 import { type ProtectedVmConditionType } from "../../../api/conditions.ts";
 import { type LiveProtectionStatus } from "../../../api/live-protection.ts";
@@ -24,17 +21,17 @@ export function findVmCondition(vm: ShownVm, type: ProtectedVmConditionType): Ku
   return vm.status?.conditions?.find((each) => each.type === type);
 }
 
-/** Whether the status is about an earlier version of the spec. */
+/** True if the status describes an earlier generation of the spec. */
 export const isStatusBehind = ({ metadata, status }: ShownVm): boolean =>
   status?.observedGeneration !== undefined && status.observedGeneration !== metadata.generation;
 
-/** The live protection of a guest that is on its way; undefined once the guest has moved or was refused. */
+/** Returns the live protection in progress, or undefined once it has completed or was refused. */
 export function findMigration({ status }: ShownVm): LiveProtectionStatus | undefined {
   const live = status?.liveProtection;
   return live?.phase === "Moved" || live?.phase === "Refused" ? undefined : live;
 }
 
-/** How much of the guest the second node has: as the copy under way tells, else the disk that is furthest behind. */
+/** Returns the progress of the current migration or resync, or else of the disk that is furthest behind. */
 export function findSyncPercent(vm: ShownVm): number | undefined {
   const { disks = [], resync } = vm.status ?? {};
   const copy = findMigration(vm) ?? resync;
@@ -44,7 +41,7 @@ export function findSyncPercent(vm: ShownVm): number | undefined {
   return disks.length === 0 ? undefined : Math.min(...disks.map(({ syncPercent }) => syncPercent));
 }
 
-/** The nodes of its sides as they are, else as they are asked for. */
+/** Lists the actual nodes, falling back to the requested ones. */
 export function listNodes(vm: ShownVm): readonly string[] {
   const actual = listActualNodes(vm).filter((node) => node !== undefined);
   return actual.length === 2 ? actual : (vm.spec?.placement?.nodes ?? actual);
@@ -56,10 +53,10 @@ function listActualNodes(vm: ShownVm): readonly (string | undefined)[] {
   return migration === undefined ? [primary?.node, standby?.node] : [migration.sourceNode, migration.targetNode];
 }
 
-/** A guest that existed before its protection and goes on after it. */
+/** True for a guest whose VirtualMachine exists independently of its protection. */
 export const isAdopted = (vm: ShownVm): boolean => machineNameOf(vm) !== undefined;
 
-/** What an operator tells of the way between both sides, if it tells it. */
+/** Status of a replication link, as reported by the operator. */
 export type SideLink = {
   readonly name: string;
   readonly alive: boolean;

@@ -1,4 +1,4 @@
-/** What the workloads of an installation say about it: which part of Twinrun each is, and how it was started. */
+/** Helpers that read the component and flags of an installation's workloads. */
 import { type ObjectMeta } from "../../../api/object-meta.ts";
 import { type Workload } from "./pod-views.ts";
 

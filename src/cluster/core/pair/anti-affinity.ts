@@ -1,7 +1,7 @@
 /**
- * Guests that share no node (spec.placement.apartFrom). It holds between two guests when either of them wants it, so that the
- * order in which they are made does not matter. Of two that share a node nevertheless, because a label or a spec was changed, the
- * younger one moves as soon as it has where to.
+ * Anti-affinity between guests (spec.placement.apartFrom). It applies if either guest requests it, so creation order
+ * does not matter. If two guests share a node after a label or spec change, the younger one moves as soon as a node is
+ * available.
  */
 import { isGoing } from "../objects/cluster-objects.ts";
 import { compareAge, listNodesOf, type Neighbour, type NeighbourVm } from "../objects/neighbours.ts";
@@ -13,7 +13,7 @@ export type Avoided = ReadonlyMap<string, string>;
 
 export const listAvoided = (observed: Observed): Avoided => encode(listOthers(observed));
 
-/** Nodes with guests that were there before this one. */
+/** Lists the nodes to avoid because of older guests. */
 export const listAvoidedElders = (observed: Observed): Avoided =>
   encode(listOthers(observed).filter((other) => compareAge(other.protectedVm, observed.protectedVm) < 0));
 

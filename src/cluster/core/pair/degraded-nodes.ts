@@ -1,9 +1,9 @@
 /**
- * What the policy Move makes of hardware that predicts a failure: the guest runs on the side whose node predicts none. If both do,
- * or neither, no side is better. Nor does a guest flee back for some hours, for its own load may be what makes a node ail.
+ * The hardware policy Move: a guest runs on the side whose node predicts no failure. If both or neither do, it stays.
+ * It does not move back for several hours, because its own load may have degraded the node.
  *
- * A standby that is in sync stays on an ailing node. To replace it costs the guest its protection at once, which is the worst that
- * the failure of that node could do later. One that is not in sync goes to a sound node, if there is one.
+ * An in-sync standby stays on a degraded node: replacing it would lose protection now, which is the worst that the
+ * node's failure could do later. A standby that is not in sync moves to a healthy node, if there is one.
  */
 import { type HardwareFault } from "../../../api/hardware-fault.ts";
 import { type GuestNotes } from "../objects/guest-notes.ts";
@@ -23,7 +23,7 @@ function findWhyWorse({ settings }: Observed, side: PairSide, other: PairSide): 
 const hasFled = ({ nowMs }: Observed, { notes }: PairView, node: string): boolean =>
   Math.abs(nowMs - Date.parse(notes.fled?.[node] ?? "")) < NO_RETURN_MS;
 
-/** Why the guest is to be handed over. It is not sent to a node that is being emptied, from which it would have to come back. */
+/** Returns the reason for a switchover, if any. A node that is being drained is never the target. */
 export function findWhyToFlee(observed: Observed, view: PairView): string | undefined {
   const { primary } = view;
   if (primary === undefined) {
@@ -35,7 +35,7 @@ export function findWhyToFlee(observed: Observed, view: PairView): string | unde
   return fault && `${sayPart(fault.part)} of ${fault.node} predicts a failure (${fault.code})`;
 }
 
-/** Whether a hand-over would bring the guest to a node that it has to leave again. */
+/** True if a switchover would move the guest to a node that it must leave again. */
 export function isStandbyShunned(observed: Observed, view: PairView): boolean {
   const { primary } = view;
   return primary !== undefined && findWhyWorse(observed, peerOf(view, primary), primary) !== undefined;
@@ -45,8 +45,8 @@ export const isAilingSide = ({ settings }: Observed, side: PairSide): boolean =>
   settings.hardwarePolicy === "Move" && findPrediction(side) !== undefined;
 
 /**
- * The nodes that should not get a standby. What an agent sees is known only while its node has a side of some guest, so a node that
- * this guest has left counts too: else two ailing nodes would take each other's place for ever.
+ * Lists the nodes that should not get a standby. A node's hardware is reported only while it hosts a side, so nodes
+ * that this guest recently left count too. Otherwise two degraded nodes would replace each other forever.
  */
 export function listAilingNodes(observed: Observed, view: PairView): readonly string[] {
   const { settings, nodes, others } = observed;
@@ -61,7 +61,7 @@ export function listAilingNodes(observed: Observed, view: PairView): readonly st
   });
 }
 
-/** Notes the ailing node that the guest is asked to leave, for whatever reason, and the one whose side is `replaced`. */
+/** Records the degraded node that the guest is leaving, for any reason, and the one whose side is `replaced`. */
 export function planFledNote(
   observed: Observed,
   view: PairView,

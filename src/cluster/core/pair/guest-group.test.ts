@@ -12,7 +12,7 @@ type Member = {
 
 const [a, b, c] = ["node-a", "node-b", "node-c"];
 
-/** In the order of their age; seen by the last one unless `by` says otherwise. */
+/** `members` are oldest first. The observer is the last one unless `by` is given. */
 function see(members: readonly Member[], by = members.length - 1): Observed {
   const all = members.map(({ name, runsOn, nodes = ["node-a", "node-b"], note }, age) => ({
     protectedVm: {
@@ -75,11 +75,11 @@ test.each<{ readonly when: string; readonly members: readonly Member[]; readonly
     ],
     node: b,
   },
-])("$when: the group is on $node, whoever looks", ({ members, node }) => {
+])("$when: the group is on $node, for every member", ({ members, node }) => {
   expect(members.map((_, by) => viewGroup(see(members, by))?.node)).toEqual(members.map(() => node));
 });
 
-test("the oldest notes where they are together, and does not forget one that is changing sides", () => {
+test("the oldest member records the group's node, and retains a member that is switching over", () => {
   const note = settledOn(a, "db", "web");
   const between = viewGroup(see([{ name: "db", runsOn: a, note }, { name: "web" }]));
   expect(planGroupNote(between, "db")).toEqual(note);

@@ -1,16 +1,16 @@
 /**
- * Guests that fail over together (spec.failover.group): their sides are on the same two nodes, and they run on the same one.
+ * Failover groups (spec.failover.group): guests that share the same two nodes and run on the same one.
  *
- * One consistent state needs nothing beyond that. What a FaultTolerant guest sends leaves only after the epoch in which it was
- * sent is acknowledged, so whatever one member has heard of another is in the state that the other would go on from; what
- * was acknowledged of it and not heard is on its way, as in any network. After the loss of their node all members go on from such
- * states, each from its own last epoch. What this cannot do is wait for a member that was alone: its state goes with its node.
+ * Co-location is enough for consistency. A FaultTolerant guest's output is released only after its epoch is
+ * acknowledged, so anything that one member has received from another is covered by the sender's committed state.
+ * Acknowledged but undelivered packets are in flight, as in any network. After a node failure each member resumes from
+ * its own last epoch. The exception is a member without a standby, whose state is lost with its node.
  *
- * So what is decided here is the place. `node`, where the group is to run, is the same for all members whoever asks: the oldest
- * member keeps in its notes where the group was last together, and of those that were with it then the first that is somewhere
- * else now has moved, by a fault or because it was asked to. The others follow it, live, as soon as their standbys can.
+ * This module therefore decides only the location. All members compute the same `node`: the oldest member records where
+ * the group was last co-located, and the first recorded member that now runs elsewhere, after a takeover or switchover,
+ * determines the new node. The others switch over as soon as their standbys allow.
  *
- *   together on A --one member goes on on B--> scattered --the others are handed over--> together on B
+ *   together on A --one member moves to B--> scattered --the others switch over--> together on B
  */
 import { type ProtectedVmStatus } from "../../../api/protected-vm.ts";
 import { isGoing } from "../objects/cluster-objects.ts";
@@ -24,16 +24,16 @@ type Member = {
   readonly guest: string;
   readonly name: string;
   readonly nodes: readonly string[];
-  /** The node that runs it, by its own account. */
+  /** The node that reports running the guest. */
   readonly primary: string | undefined;
   readonly note: GroupNote | undefined;
 };
 
 export type Group = {
   readonly name: string;
-  /** The guests of the group that have their nodes, the oldest first. */
+  /** The placed members, oldest first. */
   readonly members: readonly Member[];
-  /** The two nodes that most of its running members have; undefined while none has a place. */
+  /** The two nodes that most of its running members have; undefined until one is placed. */
   readonly nodes: readonly string[] | undefined;
   readonly node: string | undefined;
 };
@@ -66,7 +66,7 @@ function viewMember({ protectedVm, pair }: Neighbour): readonly Member[] {
       name: protectedVm.metadata.name,
       nodes: listNodesOf(pair),
       note: parseNotes(pair)?.group,
-      // A guest that is being made counts as running where it is meant to start.
+      // A guest that is being created counts as running where it is meant to start.
       primary: pair.status?.sides === undefined ? pair.spec?.roles?.primary : primary,
     },
   ];
@@ -92,7 +92,7 @@ function findMostCommon<Value>(values: readonly Value[]): Value | undefined {
   );
 }
 
-/** What the oldest member has to note about the group now. While the group is not settled, its last note stays. */
+/** Plans the oldest member's group note. The previous note is retained until the group is co-located. */
 export function planGroupNote(group: Group | undefined, guest: string): GroupNote | undefined {
   const [keeper] = group?.members ?? [];
   return group === undefined || keeper?.guest !== guest ? undefined : noteTogether(group, keeper.note);
@@ -109,7 +109,7 @@ function noteTogether({ members, node }: Group, note: GroupNote | undefined): Gr
   return { node, guests: guests.map((member) => member.guest) };
 }
 
-/** Why the guest is to be handed over to its other side; undefined while it is where its group is, or cannot get there. */
+/** Returns the reason for a switchover, or undefined if the guest is with its group or cannot join it. */
 export function findWhyToFollow(group: Group | undefined, view: PairView): string | undefined {
   const { primary } = view;
   if (group?.node === undefined || primary === undefined || primary.node === group.node) {
@@ -119,7 +119,7 @@ export function findWhyToFollow(group: Group | undefined, view: PairView): strin
   return peer.node === group.node && !isMaintained(peer) ? `its group ${group.name} is on ${group.node}` : undefined;
 }
 
-/** The only nodes that may take the place of a side; undefined where every node may. */
+/** Lists the nodes that may replace a side. Undefined means any node. */
 export function listNodesBeside(
   group: Group | undefined,
   guest: string,
@@ -135,7 +135,7 @@ export function listNodesBeside(
   return others.length > 0 && places.length === 0 ? group?.nodes?.filter((node) => node !== lost) : undefined;
 }
 
-/** Why the guest's standby has to move; undefined while it is on a node of the group. */
+/** Returns the reason to move the standby, or undefined if it is on one of the group's nodes. */
 export function findWhyToJoin(group: Group | undefined, view: PairView): string | undefined {
   const { primary } = view;
   if (group?.nodes === undefined || primary === undefined || group.nodes.includes(peerOf(view, primary).node)) {
@@ -153,21 +153,21 @@ export function sayScattered(group: Group | undefined, view: PairView): string |
   const own = view.sides.map((side) => side.node);
   if (own.some((each) => !nodes.includes(each))) {
     return (
-      `group ${name} is on ${nodes.join(" and ")}, this guest on ${own.join(" and ")}: it joins the others when a side of it can ` +
-      "be made there; if it stays like this, see whether its placement allows those nodes"
+      `group ${name} is on ${nodes.join(" and ")}, this VM on ${own.join(" and ")}: it joins the group once a replica can ` +
+      "be created there; if this persists, check that its placement allows those nodes"
     );
   }
   const where = view.primary?.node;
   return where === undefined || where === node
     ? undefined
-    : `group ${name} is on ${node}, this guest still runs on ${where}: it follows as soon as its standby is in sync`;
+    : `group ${name} is on ${node}, this VM still runs on ${where}: it follows as soon as its standby is in sync`;
 }
 
 const SHOWN_MAX = 64;
 
 export function encodeGroup(group: Group | undefined): ProtectedVmStatus["group"] {
   if (group === undefined || group.members.length === 0) {
-    return undefined; // An empty list is none to the API server, and a group has one.
+    return undefined; // The API server treats an empty list as absent, but `members` is required.
   }
   const { name, node, members } = group;
   return {

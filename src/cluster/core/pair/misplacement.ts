@@ -1,7 +1,4 @@
-/**
- * Whether a guest is in the wrong place because of other guests: its group is elsewhere, or it shares a node with a guest that it
- * must be apart from.
- */
+/** Detection of placement violations: the guest's group is elsewhere, or it shares a node in violation of anti-affinity. */
 import { type ProtectedVmReason } from "../../../api/conditions.ts";
 import { type Avoided, listAvoided, listAvoidedElders } from "./anti-affinity.ts";
 import { findWhyToJoin, type Group, sayScattered, viewGroup } from "./guest-group.ts";
@@ -12,7 +9,7 @@ import { type Verdict } from "../guest/verdicts.ts";
 
 export type Misplacement = { readonly side: "primary" | "standby"; readonly why: string };
 
-/** Only what this guest has to change: if two guests must be apart, the younger one moves. */
+/** Finds only violations that this guest must fix: if two guests must be apart, the younger one moves. */
 export function findMisplacement(
   observed: Observed,
   view: PairView,
@@ -36,7 +33,7 @@ export function findMisplacement(
 
 function sayShared(avoided: Avoided, node: string): string | undefined {
   const other = avoided.get(node);
-  return other === undefined ? undefined : `it is to be apart from ${other}, which is on ${node} as well`;
+  return other === undefined ? undefined : `it must not share a node with ${other}, which is also on ${node}`;
 }
 
 export function judgePlacement(
@@ -45,7 +42,7 @@ export function judgePlacement(
   group: Group | undefined,
 ): Verdict<ProtectedVmReason["PlacementMet"]> {
   if (view === undefined) {
-    return { status: "Unknown", reason: "NotPlaced", message: "it has no place yet" };
+    return { status: "Unknown", reason: "NotPlaced", message: "the VM has not been placed yet" };
   }
   const scattered = sayScattered(group, view);
   if (scattered !== undefined) {
@@ -54,16 +51,16 @@ export function judgePlacement(
   const avoided = listAvoided(observed);
   const shared = view.sides.map(({ node }) => sayShared(avoided, node)).find((says) => says !== undefined);
   if (shared !== undefined) {
-    const message = `${shared}: the younger of the two moves when there is a node for it; if it stays like this, make one more fit`;
+    const message = `${shared}: the newer VM moves when a node is available; if this persists, add an eligible node`;
     return { status: "False", reason: "NotApart", message };
   }
-  const message = group === undefined ? "no other guest is in its way" : `it is with its group ${group.name}`;
+  const message = group === undefined ? "no placement conflicts with other VMs" : `it is with its group ${group.name}`;
   return { status: "True", reason: "Met", message };
 }
 
 /**
- * Whether another guest was given, since the plan was made, a place that forbids `nodes` to this one. Asked at the last moment, of
- * neighbours as they are then; undefined also for nodes that the guest has already.
+ * Detects a concurrent placement that rules out `nodes`. Called just before the write, with the current state of the
+ * other guests. Nodes that the guest already has are ignored.
  */
 export function findPlaceTaken(observed: Observed, nodes: readonly string[]): string | undefined {
   const before = listNodesOf(observed.pair);
@@ -73,9 +70,9 @@ export function findPlaceTaken(observed: Observed, nodes: readonly string[]): st
   }
   const other = fresh.flatMap((node) => listAvoided(observed).get(node) ?? [])[0];
   if (other !== undefined) {
-    return `${other} was placed there in the same moment`;
+    return `${other} was placed there concurrently`;
   }
   const group = observed.pair === undefined ? viewGroup(observed) : undefined;
   const isElsewhere = nodes.some((node) => group?.nodes?.includes(node) === false);
-  return isElsewhere ? "its group was placed elsewhere in the same moment" : undefined;
+  return isElsewhere ? "its group was placed elsewhere concurrently" : undefined;
 }

@@ -1,5 +1,5 @@
 /**
- * When a new VM may begin to use its nodes. Engines run in the agent's pod, where no quota counts them. So a VM gets engines and a
+ * Admission of a new VM to its nodes. Engines run in the agent's pod, where no quota counts them. So a VM gets engines and a
  * second replica only after the API server has admitted the pod of its first replica and the scheduler has placed it, and
  * only while both nodes are below their limit of replicas.
  */
@@ -24,8 +24,8 @@ export function findAdmissionHold(observed: Observed, view: PairView): Admission
 }
 
 /**
- * The nodes that take no further replica, each with the reason. Pending pairs count only if they are of `namespace`: a tenant without
- * quota can then neither take the places of others nor use up the engine ports.
+ * Lists the nodes at their replica limit, with a message for each. Pending pairs count only within `namespace`, so a
+ * tenant without quota can neither take other tenants' slots nor exhaust the engine ports.
  */
 export function listFullNodes(observed: Observed, namespace?: string): ReadonlyMap<string, string> {
   const limit = observed.settings.maxReplicasPerNode;

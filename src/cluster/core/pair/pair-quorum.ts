@@ -1,6 +1,7 @@
 /**
- * The quorums of a guest's own, which its SplitSitePair names: those it began with, for its record is there, and which of them is
- * to be in force. The operator only wishes for one; agents that reach both move the record (replication/core/quorum-seat.ts).
+ * Dedicated quorums of a guest, from its SplitSitePair. A guest keeps its initial quorums, because they hold its
+ * record. The operator only selects the desired active quorum; agents that reach both move the record
+ * (replication/core/quorum-seat.ts).
  */
 import { type GuestPair } from "../../../api/guest-pair.ts";
 import { type SplitSitePair } from "../../../api/split-site-pair.ts";
@@ -18,7 +19,7 @@ type Address = PairQuorum["preferred"][number];
 
 export type QuorumPlan = {
   readonly quorum: PairQuorum | undefined;
-  /** When a change of the quorum was last asked for. */
+  /** Time of the last request to change the quorum. */
   readonly quorumAt: string | undefined;
 };
 
@@ -29,21 +30,21 @@ export function planNewQuorum(splitSitePair: SplitSitePair | undefined): PairQuo
     : { preferred: listAddresses(given.preferred), ...encodeAlternate(given.alternate), inForce: "preferred" };
 }
 
-/** Whether guests that are made now would ask it. */
+/** True if new guests would use this quorum. */
 export function isNamedQuorum(splitSitePair: SplitSitePair | undefined, replicas: PairQuorum["preferred"]): boolean {
   const { preferred, alternate } = planNewQuorum(splitSitePair) ?? {};
   return [preferred, alternate].some((each) => isSameJson(each, replicas));
 }
 
 /**
- * Where the record of a guest may be whose pair is gone: where it began, and where it may have been moved to. The status tells, for
- * the SplitSitePair may name others by now.
+ * Lists the quorums that may hold the record of a guest whose pair is gone. They are read from the status, because the
+ * SplitSitePair may have changed.
  */
 export function listOwnQuorums({ previous }: Observed): readonly PairQuorum["preferred"][] {
   return listQuorumsOf(previous?.quorum);
 }
 
-/** The replicas of each of a guest's own quorums; none where it has the installation's. */
+/** Lists the replicas of each dedicated quorum. Empty for a guest that uses the installation's quorum. */
 export function listQuorumsOf(own: PairQuorum | undefined): readonly PairQuorum["preferred"][] {
   return own === undefined ? [] : [own.preferred, ...(own.alternate === undefined ? [] : [own.alternate])];
 }

@@ -1,6 +1,6 @@
 /**
- * What a guest's agents are told about its recovery points. Once they were told, they go on, whatever becomes of the credentials or
- * of the DRPolicy: after an engine has stopped recording what is written, everything has to be compared with the vault.
+ * Disaster recovery section of a GuestPair's spec. Once set, it stays even if the credentials or the DRPolicy break,
+ * because an engine that stops tracking writes needs a full comparison with the vault afterwards.
  */
 import { isTrue } from "../../../api/conditions.ts";
 import { type GuestPair } from "../../../api/guest-pair.ts";
@@ -18,7 +18,7 @@ import { pickRecoverySettings } from "../../../api/recovery-schemas.ts";
 
 type PairRecovery = NonNullable<GuestPair["spec"]["recovery"]>;
 
-/** The longer it is, the more is left to send when a guest that returns is stopped. */
+/** A longer RPO leaves more data to send after the guest is stopped for failback. */
 const RETURN_OBJECTIVE_SECONDS = 30;
 
 export const planPairRecovery = (
@@ -28,7 +28,7 @@ export const planPairRecovery = (
 ): PairRecovery | undefined =>
   planReturnOrder(observed, source, identity) ?? planPolicyOrder(observed, source, identity);
 
-/** A guest sends to one vault, so its return (plan-return.ts) goes before a DRPolicy that it is given meanwhile. */
+/** A guest sends to only one vault, so a failback (plan-return.ts) takes precedence over a DRPolicy. */
 function planReturnOrder(
   { previous, pair }: Observed,
   source: GuestSource,
@@ -75,7 +75,7 @@ function planPolicyOrder(observed: Observed, source: GuestSource, identity: Gues
   };
 }
 
-/** A deletion that has called a return off would take the last report on that return for the word of the DRPolicy's vault. */
+/** After cancelling a failback, a deletion would mistake its last report for one from the DRPolicy's vault. */
 const mayBegin = ({ drPolicy, protectedVm, previous }: Observed): boolean =>
   drPolicy !== undefined &&
   allowsNamespace(drPolicy, protectedVm.metadata.namespace) &&

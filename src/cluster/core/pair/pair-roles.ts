@@ -1,13 +1,13 @@
 /**
- * Who is to run the guest: what people ask for by annotations, what an eviction and the end of an adoption need. It is only
- * ever asked for; the owner's engine hands over when it can, and the quorum's record says what became of it.
+ * Role planning: selects the primary from request annotations, evictions and the release of an adopted VM. Roles are
+ * only a request. The owner's engine hands over when it can, and the quorum record shows the outcome.
  *
- *   requested --asked--> waiting --the record says so--> done
- *       |                   |
- *       +----- refused -----+-- the owner reports trouble, or two minutes are over and it has not begun
+ *   requested --roles set--> waiting --the record confirms--> done
+ *       |                       |
+ *       +------- refused -------+-- the owner reports an error, or has not started within two minutes
  *
- * Roles that nobody asks for any more are taken back, or the guest would move when its standby returns: they name whoever runs it
- * then, in the next term, for roles only go forward.
+ * Obsolete requests are withdrawn, or the guest would move when its standby recovers. Terms only increase, so a
+ * withdrawal names the current primary in the next term.
  */
 import {
   encodeOverrideRequest,
@@ -26,17 +26,17 @@ export type Roles = GuestPair["spec"]["roles"];
 
 export type RolePlan = {
   readonly roles: Roles;
-  /** When the roles were asked for; undefined if nobody waits for them. */
+  /** Time of the pending role request, if any. */
   readonly rolesAt: string | undefined;
-  /** The node that is to lose the guest. */
+  /** The node to fail over from. */
   readonly failoverFrom: string | undefined;
-  /** Sides that rest because the guest shut itself down are to start it again. */
+  /** Requests a restart of a guest that shut itself down. */
   readonly isStartAsked: boolean;
   /** The override that the agent of its node is to carry out. */
   readonly override?: OverrideRequest | undefined;
   readonly actions: readonly Action[];
   readonly events: readonly PlannedEvent[];
-  /** What is going on, in words for people; undefined when nothing is. */
+  /** Progress message, if an operation is under way. */
   readonly says: string | undefined;
 };
 
@@ -45,7 +45,7 @@ const REQUEST_LIMIT_MS = 120_000;
 export type RoleNeeds = {
   /** The node that has to run the guest before the pair can be released. */
   readonly handBackTo?: string | undefined;
-  /** Why the guest is to leave the side that runs it, now that it can. */
+  /** The reason for a switchover that is now possible. */
   readonly leaves?: Leaving | undefined;
 };
 
@@ -72,7 +72,7 @@ export function planRoles(observed: Observed, view: PairView, { handBackTo, leav
   return lost === undefined ? planEvacuation(observed, view, leaves) : planFailover(observed, view, lost);
 }
 
-/** Nobody asks for a change of sides. A change that has begun goes on. */
+/** Requests no role change. One that has started continues. */
 export function keepRoles(view: PairView): RolePlan {
   const { pair, notes } = view;
   const kept = isMovingAsAsked(view)
@@ -91,22 +91,22 @@ function takeBack({ pair: { spec }, primary, term }: PairView): Roles {
 const isMovingAsAsked = ({ pair: { spec }, primary, term }: PairView): boolean =>
   primary !== undefined && isHandingOver(primary) && spec.roles.primary !== primary.node && spec.roles.term > term;
 
-/** A change that has begun cannot be taken back. In HighAvailability the memory is copied first, which may take long. */
+/** A change that has begun cannot be cancelled. In HighAvailability the memory is copied first, which may take long. */
 const awaitMove = (view: PairView): RolePlan => ({
   ...keepRoles(view),
-  says: `the guest moves to ${view.pair.spec.roles.primary}`,
+  says: `the VM is moving to ${view.pair.spec.roles.primary}`,
 });
 
 /**
- * The start is asked for until the guest runs and no side rests: a side that is away now would otherwise still rest when it is
- * back.
+ * The request stays until the guest runs and no side is stopped. Otherwise a side that is down now would remain stopped
+ * after it recovers.
  */
 function planStart(view: PairView): RolePlan {
   const { primary, sides } = view;
   const isResting = sides.some(({ report }) => report?.role === "ended");
   return primary === undefined || isCold(primary) || isResting
-    ? { ...keepRoles(view), isStartAsked: true, says: "the guest is started again" }
-    : closeRequest(view, "start", { type: "Normal", reason: "Started", message: `the guest runs on ${primary.node}` });
+    ? { ...keepRoles(view), isStartAsked: true, says: "the VM is being restarted" }
+    : closeRequest(view, "start", { type: "Normal", reason: "Started", message: `the VM runs on ${primary.node}` });
 }
 
 function planHandBack(observed: Observed, view: PairView, node: string): RolePlan {
@@ -118,11 +118,11 @@ function planHandBack(observed: Observed, view: PairView, node: string): RolePla
   return isPossible ? askFor(observed, view, node) : keepRoles(view);
 }
 
-/** Asks once for a change of sides, and again if nothing came of it. */
+/** Requests a switchover, and repeats the request after a timeout. */
 function askFor({ nowMs }: Observed, view: PairView, primary: string): RolePlan {
   const kept = keepRoles(view);
   const { roles } = view.pair.spec;
-  const says = `the guest moves to ${primary}`;
+  const says = `the VM is moving to ${primary}`;
   if (isPending(view, primary) && !isExpired(view, nowMs)) {
     return { ...kept, roles, rolesAt: view.notes.rolesAt, says };
   }
@@ -130,7 +130,7 @@ function askFor({ nowMs }: Observed, view: PairView, primary: string): RolePlan 
   return { ...kept, roles: { term, primary }, rolesAt: new Date(nowMs).toISOString(), says };
 }
 
-/** Whether a change of sides is under way, also while neither side says that it is the primary. */
+/** True while a switchover is pending, including when neither side reports being primary. */
 const isPending = ({ pair: { spec }, notes, term, primary: present }: PairView, primary: string): boolean =>
   notes.rolesAt !== undefined && spec.roles.primary === primary && (spec.roles.term > term || present === undefined);
 
@@ -139,7 +139,7 @@ const isExpired = ({ notes }: PairView, nowMs: number): boolean =>
 
 type RequestName = keyof typeof requestAnnotations;
 
-/** Done or refused: the annotation goes, and an event says which. */
+/** Removes the request annotation and emits an event with the outcome. */
 function closeRequest(
   view: PairView,
   request: RequestName,
@@ -151,18 +151,18 @@ function closeRequest(
 }
 
 /**
- * The quorum's rule is not asked, so whatever can be seen of the other side is: as long as its node, its agent or its report is
- * there, it may run the guest, or go on with it in a moment.
+ * An override bypasses the quorum's rules, so the other side is checked instead: while its node, agent or report is
+ * live, it may be running the guest or about to resume it.
  */
 function planOverride(observed: Observed, view: PairView, override: OverrideRequest | undefined): RolePlan {
   if (override === undefined) {
     const message =
-      "it does not say who asks, for which node, why and when, as kubectl twinrun failover --force-owner does";
+      "the request must specify the user, node, reason and time; use kubectl twinrun failover --force-owner";
     return closeRequest(view, "forceOwner", refused("OverrideRefused", message));
   }
   const { node, who, why } = override;
   if (view.sides.some(({ report }) => report?.override?.at === override.at)) {
-    const message = `${who} made ${node} the owner of the guest: ${why}`;
+    const message = `${who} made ${node} the owner of the VM: ${why}`;
     const leaves = { [LAST_OVERRIDE_ANNOTATION]: encodeOverrideRequest(override) };
     return closeRequest(view, "forceOwner", { type: "Warning", reason: "OwnerForced", message }, leaves);
   }
@@ -171,7 +171,7 @@ function planOverride(observed: Observed, view: PairView, override: OverrideRequ
   const rolesAt = isAsked ? view.notes.rolesAt : new Date(observed.nowMs).toISOString();
   const obstacle = findOverrideObstacle(view, override, isAsked && isExpired(view, observed.nowMs));
   return obstacle === undefined
-    ? { ...keepRoles(view), rolesAt, override, says: `${node} is made the owner of the guest, as ${who} said` }
+    ? { ...keepRoles(view), rolesAt, override, says: `making ${node} the owner of the VM, as requested by ${who}` }
     : closeRequest(view, "forceOwner", refused("OverrideRefused", obstacle));
 }
 
@@ -179,14 +179,14 @@ function findOverrideObstacle({ sides }: PairView, override: OverrideRequest, is
   const side = sides.find(({ node }) => node === override.node);
   const other = sides.find(({ node }) => node !== override.node);
   if (side === undefined || other === undefined) {
-    return `${override.node} has no side of the guest; its sides are on ${sides.map(({ node }) => node).join(" and ")}`;
+    return `${override.node} has no replica of the VM; its replicas are on ${sides.map(({ node }) => node).join(" and ")}`;
   }
   if (isLate) {
-    return `${override.node} did not carry it out within ${REQUEST_LIMIT_MS / 1000} s; its agent says why, ask again`;
+    return `${override.node} did not apply the override within ${REQUEST_LIMIT_MS / 1000} s; check its agent's log and retry`;
   }
   const isThere = other.state.awaySinceMs === undefined || !other.isSilent;
   return isThere && !override.isCertain
-    ? `${other.node} may run the guest, for its node or its agent is there: power it off first, or say that you know better`
+    ? `${other.node} may still run the VM, because its node or agent is up: power it off first, or confirm that it is down`
     : undefined;
 }
 
@@ -202,7 +202,7 @@ const refused = (
 function planSwitchover(observed: Observed, view: PairView, target: string): RolePlan {
   const close = (event: PlannedEvent): RolePlan => closeRequest(view, "switchoverTo", event);
   if (view.primary?.node === target) {
-    return close({ type: "Normal", reason: "SwitchedOver", message: `the guest runs on ${target}` });
+    return close({ type: "Normal", reason: "SwitchedOver", message: `the VM runs on ${target}` });
   }
   if (isPending(view, target)) {
     const trouble = findTrouble(view, observed.nowMs);
@@ -215,10 +215,10 @@ function planSwitchover(observed: Observed, view: PairView, target: string): Rol
 function findSwitchObstacle(view: PairView, target: string): string | undefined {
   const { sides, primary, isInSync } = view;
   if (!sides.some(({ node }) => node === target)) {
-    return `${target} has no side of the guest; its sides are on ${sides.map(({ node }) => node).join(" and ")}`;
+    return `${target} has no replica of the VM; its replicas are on ${sides.map(({ node }) => node).join(" and ")}`;
   }
   if (primary === undefined) {
-    return "no side runs the guest at the moment";
+    return "no replica is running the VM";
   }
   if (!isInSync) {
     return "the standby is not in sync; wait until condition InSync is True";
@@ -229,9 +229,9 @@ function findSwitchObstacle(view: PairView, target: string): string | undefined 
 function findObstacleInSync(view: PairView, standby: string): string | undefined {
   const lack = findMoveLack(view);
   if (!view.isWhole) {
-    return `the instance on ${standby} was deleted and is about to end; wait until another one is in sync`;
+    return `the VMI on ${standby} is terminating; wait until its replacement is in sync`;
   }
-  return lack === undefined ? undefined : `the guest has to wait for ${lack}`;
+  return lack === undefined ? undefined : `the VM has to wait for ${lack}`;
 }
 
 function findTrouble({ pair, primary, notes }: PairView, nowMs: number): string | undefined {
@@ -241,45 +241,43 @@ function findTrouble({ pair, primary, notes }: PairView, nowMs: number): string 
     return report.trouble;
   }
   const isLate = notes.rolesAt !== undefined && elapsedSince(Date.parse(notes.rolesAt), nowMs) >= REQUEST_LIMIT_MS;
-  return isLate
-    ? `the guest did not move within ${REQUEST_LIMIT_MS / 1000} s; see the conditions for what is wrong`
-    : undefined;
+  return isLate ? `the VM did not move within ${REQUEST_LIMIT_MS / 1000} s; check its conditions` : undefined;
 }
 
 function planFailover(observed: Observed, view: PairView, node: string): RolePlan {
   const close = (event: PlannedEvent): RolePlan => closeRequest(view, "failoverFrom", event);
   const isAsked = view.pair.metadata.annotations?.[requestAnnotations.failoverFrom] === node;
   if (isAsked && view.primary !== undefined && view.primary.node !== node) {
-    return close({ type: "Normal", reason: "FailedOver", message: `the guest was taken over by ${view.primary.node}` });
+    return close({ type: "Normal", reason: "FailedOver", message: `the VM failed over to ${view.primary.node}` });
   }
   if (isAsked) {
     return isExpired(view, observed.nowMs)
-      ? close(refused("FailoverRefused", `nothing came of it within ${REQUEST_LIMIT_MS / 1000} s`))
-      : { ...keepRoles(view), rolesAt: view.notes.rolesAt, failoverFrom: node, says: `${node} is to lose the guest` };
+      ? close(refused("FailoverRefused", `the VM did not fail over within ${REQUEST_LIMIT_MS / 1000} s`))
+      : { ...keepRoles(view), rolesAt: view.notes.rolesAt, failoverFrom: node, says: `failing over from ${node}` };
   }
   const obstacle = findFailoverObstacle(view, node);
   if (obstacle !== undefined) {
     return close(refused("FailoverRefused", obstacle));
   }
   const rolesAt = new Date(observed.nowMs).toISOString();
-  return { ...keepRoles(view), rolesAt, failoverFrom: node, says: `${node} is to lose the guest` };
+  return { ...keepRoles(view), rolesAt, failoverFrom: node, says: `failing over from ${node}` };
 }
 
 function findFailoverObstacle(view: PairView, node: string): string | undefined {
   const { primary, isInSync } = view;
   if (primary?.node !== node) {
-    return `${node} does not run the guest; ${primary === undefined ? "no side does" : `${primary.node} does`}`;
+    return `${node} does not run the VM; ${primary === undefined ? "no replica does" : `${primary.node} does`}`;
   }
   if (!isInSync) {
-    return "the standby is not in sync, so the guest would be lost";
+    return "the standby is not in sync, so the VM would be lost";
   }
   return findObstacleInSync(view, peerOf(view, primary).node);
 }
 
-/** A drain asks KubeVirt to move the guest, and KubeVirt leaves it to us; and planned work does. */
+/** Plans a switchover for a drain, which KubeVirt delegates to Twinrun, or for planned work. */
 function planEvacuation(observed: Observed, view: PairView, leaves: Leaving | undefined): RolePlan {
   const { primary } = view;
-  const drained: Leaving = { why: `${primary?.node ?? ""} is drained`, reason: "Evacuating" };
+  const drained: Leaving = { why: `${primary?.node ?? ""} is being drained`, reason: "Evacuating" };
   const leaving = primary?.isEvacuated === true ? drained : leaves;
   return primary === undefined || leaving === undefined || !view.isWhole || peerOf(view, primary).isEvacuated
     ? keepRoles(view)
@@ -293,10 +291,10 @@ function planLeaving(
 ): RolePlan {
   const lack = findMoveLack(view);
   if (lack !== undefined) {
-    return { ...keepRoles(view), says: `${why}; the guest waits for ${lack}` };
+    return { ...keepRoles(view), says: `${why}; the VM waits for ${lack}` };
   }
   const plan = askFor(observed, view, target);
-  const message = `${why}: the guest moves to ${target}`;
+  const message = `${why}: the VM is moving to ${target}`;
   const isFirst = plan.roles !== view.pair.spec.roles;
   return { ...plan, events: isFirst ? [{ type: "Normal", reason, message }] : [] };
 }

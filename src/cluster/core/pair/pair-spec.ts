@@ -1,4 +1,4 @@
-/** The GuestPair that both agents work from. It is made once for a guest, and later changed only where something asks for it. */
+/** Desired GuestPair, from which both agents work. It is created once per guest and then updated only as needed. */
 import { decideDetectionMs } from "../../../api/fault-tolerance.ts";
 import { type GuestPair } from "../../../api/guest-pair.ts";
 import {
@@ -110,7 +110,7 @@ function encodeWishes(annotations: Readonly<Record<string, string>>): Pick<PairS
   return { ...(fullResync === undefined ? {} : { fullResync }), ...(verify === "" ? {} : { verify }) };
 }
 
-/** What the node's annotations say; they may change at any time. */
+/** Reads settings from the node's annotations, which may change at any time. */
 function encodeNodeOf({ nodes }: Observed, side: SpecSide): Pick<SpecSide, "uplinks" | "linkMiBPerSecond"> {
   const node = nodes.find(({ metadata }) => metadata.name === side.node);
   const uplinks = readUplinkAnnotation(node);
@@ -175,7 +175,7 @@ function encodeSide(
   return { node, vmi, links: [...links] };
 }
 
-/** A node that takes the place of a lost one, and the port of the guest's engines from then on. */
+/** The node that replaces a lost one, and the new engine port. */
 export type Replacement = {
   readonly lost: PairSide;
   readonly node: ClusterNode;
@@ -193,7 +193,7 @@ export type PairChange = {
   readonly claims: GuestNotes["claims"];
 };
 
-/** The pair of a guest that has one. */
+/** Encodes the update of an existing pair. */
 export function encodePair(subject: Subject, view: PairView, change: PairChange): DesiredPair {
   const { rolePlan, intent, replacement, work, claims } = change;
   const { notes } = view;
@@ -244,7 +244,7 @@ function planLauncherNotes(
   return { launcherPods: planLauncherPods(view), isPending: isPending || undefined };
 }
 
-/** What a restore needs from the GuestPair. */
+/** Plans the notes that a restore needs. */
 function planIdentityNotes(
   { identity, observed }: Subject,
   view: PairView,
@@ -313,7 +313,7 @@ function leaveOutIsolated(links: readonly NodeLink[], isolated: readonly string[
   return others.length === 0 ? links : others;
 }
 
-/** Whether somebody changed the pair, or it has to change. */
+/** True if the stored pair matches the desired one. */
 export function isApplied(pair: GuestPair, desired: DesiredPair): boolean {
   const isAsked = (name: string): boolean => desired.metadata.annotations?.[name] !== undefined;
   const { failoverFrom, start, forceOwner } = requestAnnotations;
@@ -323,7 +323,7 @@ export function isApplied(pair: GuestPair, desired: DesiredPair): boolean {
   return (
     !hasLeftover &&
     hasJson(pair.spec, desired.spec) &&
-    isSameJson(pair.spec.recovery, desired.spec.recovery) && // A limit or the whole of it may be taken away.
+    isSameJson(pair.spec.recovery, desired.spec.recovery) && // A limit or the entire section may be removed.
     isSameJson(pair.spec.liveProtection, desired.spec.liveProtection) &&
     hasJson(pair.metadata.labels ?? {}, desired.metadata.labels) &&
     hasJson(pair.metadata.annotations ?? {}, desired.metadata.annotations)
@@ -331,8 +331,8 @@ export function isApplied(pair: GuestPair, desired: DesiredPair): boolean {
 }
 
 /**
- * Finds a side that may be replaced: the peer runs the guest without it, and the side will not come back soon or is not wanted any
- * more. Not while the guest is handed over to it: the peer does not say InSync then, but is not alone either.
+ * Finds a side to replace: its peer runs the guest, and it is lost or no longer desired. The target of a switchover
+ * never qualifies: the primary does not report InSync then, but still needs it.
  */
 export function findReplaceable(view: PairView, isGivenUp: (side: PairSide) => boolean): PairSide | undefined {
   const { primary } = view;
@@ -340,7 +340,7 @@ export function findReplaceable(view: PairView, isGivenUp: (side: PairSide) => b
   return peer !== undefined && !peer.isVirtualMachine && isGivenUp(peer) ? peer : undefined;
 }
 
-/** Why {@link encodeNewPair} has made no pair. */
+/** Explains why {@link encodeNewPair} returned no pair. */
 export function sayNoPort(
   { observed }: Subject,
   { first, second }: Placed,
@@ -348,6 +348,6 @@ export function sayNoPort(
   const { low, high } = observed.settings.ports;
   const message =
     `${first.metadata.name} and ${second.metadata.name} have no port from ${low} to ${high} that is free on both: ` +
-    "install Twinrun with a larger range (agent.enginePorts), or place the guest on other nodes";
+    "install Twinrun with a larger range (agent.enginePorts), or place the VM on other nodes";
   return { reason: "PortsMissing", message };
 }

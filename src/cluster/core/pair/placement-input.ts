@@ -1,4 +1,4 @@
-/** The facts from which a placement is decided, for a new guest and for a side that needs another node. */
+/** Placement input for a new guest or a replacement side. */
 import { type FaultStatus } from "../../../api/fault.ts";
 import { listAvoided } from "./anti-affinity.ts";
 import { findIsolation } from "../faults/component-faults.ts";

@@ -1,9 +1,8 @@
 /**
- * Which two nodes a guest gets, or which one replaces a lost one.
+ * Node selection for a new guest or a replacement side.
  *
- * The choice is made once and kept in the GuestPair; later passes only check it. Of several nodes that would do those win that
- * have the fewest sides already, so that guests spread by themselves; names decide the rest, so that the same cluster always
- * gives the same answer.
+ * The choice is made once and stored in the GuestPair; later passes only validate it. The eligible nodes with the
+ * fewest sides win, which spreads guests. Ties are broken by name, so the result is deterministic.
  */
 import { type StalledReason } from "../../../api/conditions.ts";
 import { type Json, readText } from "../../../lib/json-merge.ts";
@@ -28,23 +27,23 @@ export type PlacementInput = {
   readonly instanceSpec: Json;
   readonly nodes: readonly ClusterNode[];
   readonly agents: readonly Pod[];
-  /** How many sides each node has. */
+  /** Number of sides on each node. */
   readonly load: ReadonlyMap<string, number>;
-  /** Nodes that are isolated for this guest, because they failed again and again. */
+  /** Nodes isolated for this guest after repeated faults. */
   readonly isolated: ReadonlySet<string>;
-  /** Nodes that failed again and again for other guests. They are not taken where there is a choice. */
+  /** Nodes isolated for other guests. They are used only if named explicitly. */
   readonly isolatedForOthers: ReadonlySet<string>;
   /** The node of the guest, if it runs already; it is moved only if it has to be. */
   readonly current: string | undefined;
-  /** Why the guest cannot be started on a node: what it is started from is not there. */
+  /** Nodes that cannot access the guest's existing volumes, each with a message. */
   readonly unreachable: ReadonlyMap<string, string>;
   /** ProtectedVMs that no node may be shared with, by node. */
   readonly avoided: ReadonlyMap<string, string>;
-  /** For each node without room for another guest: what is wrong with its links. */
+  /** Nodes with saturated links, each with a message. */
   readonly fullLinks: ReadonlyMap<string, string>;
-  /** For each node that has reached its limit of replicas: the message. */
+  /** Nodes at their replica limit, each with a message. */
   readonly fullNodes?: ReadonlyMap<string, string>;
-  /** The group whose nodes are the only ones; the guest is to run on `first` of them. */
+  /** Restricts placement to the group's nodes, with the primary on `first`. */
   readonly group?: { readonly name: string; readonly nodes: readonly string[]; readonly first: string } | undefined;
 };
 
@@ -87,17 +86,17 @@ function sayWhyNot(
     return { reason: "NodesMissing", message: missing };
   }
   const message =
-    `group ${group.name} is on ${group.nodes.join(" and ")}, and the guest can only be there: ${missing}; let its ` +
-    "placement be that of the group, or take it out of the group";
+    `group ${group.name} is on ${group.nodes.join(" and ")}, and the VM must use those nodes: ${missing}; match its ` +
+    "placement to the group's, or remove it from the group";
   return { reason: "GroupElsewhere", message };
 }
 
 export const sayPairUnknown = (pair: string): { readonly reason: StalledReason; readonly message: string } => ({
   reason: "SplitSitePairNotFound",
-  message: `there is no SplitSitePair ${pair}: make it, or name another in spec.placement.splitSitePairRef`,
+  message: `there is no SplitSitePair ${pair}: create it, or reference another one in spec.placement.splitSitePairRef`,
 });
 
-/** The first pair that can be the same machine; the guest's own node comes first, if it is one of them. */
+/** Selects the first two nodes with a common machine model, preferring the guest's current node as primary. */
 function decidePair(
   { rule, instanceSpec, current, group, unreachable }: PlacementInput,
   fit: readonly ClusterNode[],
@@ -120,14 +119,14 @@ function decidePair(
     }
   }
   const says = [...new Set(differences)].slice(0, 3).join("; ");
-  const remedy = "choose nodes that are alike, or an older processor model or machine type in the guest's spec";
+  const remedy = "choose similar nodes, or set an older CPU model or machine type in the VM's spec";
   return { tag: "stalled", reason: "NodesDiffer", message: `${says}: ${remedy}` };
 }
 
 function sayOutOfReach(unreachable: ReadonlyMap<string, string>, fit: readonly ClusterNode[]): string {
   const says = new Set(fit.flatMap(({ metadata }) => unreachable.get(metadata.name) ?? []));
   const names = fit.map(({ metadata }) => metadata.name).join(" or ");
-  return `${[...says].join("; ")}, and the guest cannot be started on ${names}: ${MOVE_REMEDY}`;
+  return `${[...says].join("; ")}, and the VM cannot be started on ${names}: ${MOVE_REMEDY}`;
 }
 
 /** Finds a node for a lost side; the other side stays on its node. */
@@ -169,15 +168,15 @@ function listCandidates(input: PlacementInput): readonly Candidate[] {
 function sayCompany({ avoided, group }: PlacementInput, name: string): string | undefined {
   const other = avoided.get(name);
   if (other !== undefined) {
-    return `${other} is there, from which it is to be apart (placement.apartFrom)`;
+    return `it hosts ${other}, which must not share a node with this VM (placement.apartFrom)`;
   }
   return group?.nodes.includes(name) === false ? `group ${group.name} is not there` : undefined;
 }
 
-/** If a person names the two nodes, faults that they had with other guests do not count. */
+/** If the user names the two nodes, faults that they had with other guests do not count. */
 function sayIsolation({ rule, isolated, isolatedForOthers }: PlacementInput, name: string): string | undefined {
   const isOut = isolated.has(name) || (rule.tag !== "nodes" && isolatedForOthers.has(name));
-  return isOut ? "it is isolated, for it failed again and again (kubectl twinrun faults -A)" : undefined;
+  return isOut ? "it is isolated after repeated faults (kubectl twinrun faults -A)" : undefined;
 }
 
 function listNames({ rule, nodes, load }: PlacementInput): readonly string[] {
@@ -199,7 +198,7 @@ function listNames({ rule, nodes, load }: PlacementInput): readonly string[] {
   }
 }
 
-/** Checks only whether the node could ever have room; the scheduler decides about what is free at the moment. */
+/** Checks only allocatable memory. Current free capacity is left to the scheduler. */
 function findLackOfRoom(node: ClusterNode | undefined, instanceSpec: Json): string | undefined {
   const needed = readMemorySize(instanceSpec) ?? "";
   // Kubernetes counts huge pages apart from a node's other memory.
@@ -207,7 +206,7 @@ function findLackOfRoom(node: ClusterNode | undefined, instanceSpec: Json): stri
   const resource = pageSize === undefined ? "memory" : `hugepages-${pageSize}`;
   const has = readText(node?.status, "allocatable", resource) ?? "";
   const isTooLittle = (parseQuantity(needed) ?? 0) > (parseQuantity(has) ?? Infinity);
-  return isTooLittle ? `its ${has} of ${resource} are less than the guest's ${needed}` : undefined;
+  return isTooLittle ? `its ${has} of ${resource} are less than the VM's ${needed}` : undefined;
 }
 
 function sayMissing(rule: PlacementRule, candidates: readonly Candidate[], fit: readonly Candidate[]): string {
@@ -218,11 +217,11 @@ function sayMissing(rule: PlacementRule, candidates: readonly Candidate[], fit: 
   const why = shown.length === 0 ? "label more nodes" : shown.join("; ");
   switch (rule.tag) {
     case "nodes":
-      return `the guest needs both of its nodes: ${why}`;
+      return `the VM needs both of its nodes: ${why}`;
     case "labels":
-      return `of the nodes with ${sayLabels(rule.nodeSelector)} ${fit.length} can have a side of the guest, two are needed: ${why}`;
+      return `${fit.length} of the nodes with ${sayLabels(rule.nodeSelector)} can host a replica, but two are needed: ${why}`;
     case "sites":
-      return `no node of ${sayEmptySites(rule.sites, fit)} can have a side of the guest: ${why}`;
+      return `no node of ${sayEmptySites(rule.sites, fit)} can host a replica: ${why}`;
     case "unknown":
       return sayPairUnknown(rule.pair).message;
   }

@@ -12,7 +12,7 @@ const at = (agoMs: number): string => new Date(nowMs - agoMs).toISOString();
 
 type Case = {
   readonly when: string;
-  /** Which nodes are in maintenance. */
+  /** Nodes in maintenance. */
   readonly maintained?: readonly string[];
   readonly outdated?: readonly string[];
   readonly isInSync?: boolean;
@@ -21,7 +21,7 @@ type Case = {
   readonly runsOn?: string | undefined;
   readonly turnAgoMs?: number;
   readonly others?: readonly Partial<PairBrief>[];
-  /** A node that has been away for long. */
+  /** A node that has been down for a long time. */
   readonly lost?: string;
   readonly isQuorumAway?: boolean;
   readonly uplinkDownOn?: string;

@@ -1,12 +1,12 @@
 /**
- * Work on a guest that can wait: it leaves a node that is in maintenance or ails, and its instances move to new launchers.
+ * Queue of planned disruptions: leaving a node that is in maintenance or degraded, and moving to new launcher pods.
  *
- * Each of it takes the guest's protection away until a copy is whole again, so guests take turns. A guest that wants something
- * writes down since when (turnAt, in its pair's notes), and goes when nobody has waited for longer; it has the turn until it is
- * whole again, or cannot become so here, or for ten minutes at most, so that one that is stuck holds up nobody for ever. For the
- * same time new launchers wait for a guest that is not whole for another reason, and not at all for one whose node is lost.
+ * Each leaves the guest unprotected until a resync completes, so guests take turns. A guest records when it was queued
+ * (turnAt in its pair's notes), and the longest waiter proceeds. Its turn lasts until it is redundant again or cannot
+ * become so, and at most ten minutes, so that a stuck guest does not block the queue. Launcher updates wait equally
+ * long for a guest that is unprotected for another reason, and not at all for one whose node is lost.
  *
- *   nothing to do --wants something, nothing holds it--> waiting --its turn--> moved --whole again--> nothing to do
+ *   idle --has an unblocked request--> queued --its turn--> moved --redundant again--> idle
  */
 import { type ClusterNode, type Vmi } from "../objects/cluster-objects.ts";
 import { findLack } from "../objects/hand-over-needs.ts";
@@ -27,18 +27,18 @@ import {
 import { type Action, type Observed } from "../guest/plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
-/** Other pairs see what is written a moment later. */
+/** Time for a write to become visible to other pairs. */
 const SETTLE_MS = 2_000;
 const TURN_LIMIT_MS = 600_000;
 
 export type Wish =
-  /** A replica's successor is to start; see sides/namespace-move.ts. */
+  /** Starts a replica's successor; see sides/namespace-move.ts. */
   | { readonly tag: "prepare"; readonly why: string; readonly actions: readonly Action[] }
-  /** The guest is to be handed over to its standby. If that is urgent, it waits for its turn, but not for work on other nodes. */
+  /** Switches over to the standby. An urgent request waits for its turn, but not for work on other nodes. */
   | { readonly tag: "leave"; readonly why: string; readonly isUrgent?: boolean }
-  /** The standby is to be on another node, though it is in sync. */
+  /** Moves the standby to another node, although it is in sync. */
   | { readonly tag: "giveUp"; readonly why: string }
-  /** The standby is to have another instance. */
+  /** Recreates the standby's VMI. */
   | { readonly tag: "renew"; readonly why: string; readonly vmi: Vmi };
 
 export type Work = {
@@ -46,22 +46,22 @@ export type Work = {
   /** The time at which this guest's turn began. */
   readonly turnAt: string | undefined;
   readonly says: string | undefined;
-  /** The maintenance for which there is nothing to do any more. */
+  /** The maintenance window for which this guest has no work left. */
   readonly settledFor: string | undefined;
 };
 
 export const noWork: Work = { wish: undefined, turnAt: undefined, says: undefined, settledFor: undefined };
 
 export type Need = {
-  /** The node that could take the place of the standby's, which is in maintenance, or not where it is wanted. */
+  /** A replacement for the standby's node, if that is in maintenance or violates the placement. */
   readonly substitute: ClusterNode | undefined;
-  /** Why other guests want this one elsewhere; see misplacement.ts. */
+  /** A group or anti-affinity violation; see misplacement.ts. */
   readonly misplaced: Misplacement | undefined;
   /** The next step of a move into the VM's namespace. */
   readonly move?: Wish | undefined;
 };
 
-/** Plans the guest's work. The result has a wish only when it is this guest's turn. */
+/** Plans the guest's work. The result has a request only when it is this guest's turn. */
 export function planWork(observed: Observed, view: PairView, { substitute, misplaced, move }: Need): Work {
   const wish = findWish(observed, view, { substitute, misplaced, move });
   const settledFor = findSettled(view, wish !== undefined || substitute !== undefined || isUnderWay(view));
@@ -97,7 +97,7 @@ function findWish(observed: Observed, view: PairView, { substitute, misplaced, m
   return substitute === undefined ? undefined : { tag: "giveUp", why: `${standby.node} is in maintenance` };
 }
 
-/** To leave hardware that predicts a failure comes before a wish that can wait, and no such wish leads back there. */
+/** Evacuating degraded hardware takes precedence, and no other request may move the guest back onto it. */
 function mindHardware(observed: Observed, view: PairView, wish: Wish | undefined): Wish | undefined {
   const why = findWhyToFlee(observed, view);
   if (why !== undefined) {
@@ -124,7 +124,7 @@ function findRenewal(primary: PairSide, standby: PairSide): Wish | undefined {
   return primary.isOutdated ? { tag: "leave", why: `its launcher on ${primary.node} is outdated` } : undefined;
 }
 
-/** What has to end before the guest may even ask for its turn. */
+/** Finds what prevents the guest from being queued. */
 function findHold(observed: Observed, view: PairView, wish: Wish): string | undefined {
   const lack = wish.tag === "leave" ? findMoveLack(view) : findLack(view.primary?.report);
   if (lack !== undefined) {
@@ -138,14 +138,14 @@ function findHoldOfOthers(observed: Observed, { primary, sides }: PairView, wish
   const emptied = sides.find(isMaintained)?.node;
   if (emptied !== undefined) {
     const isFirst = wish.tag !== "giveUp" || !others.some((other) => other.primary === emptied && other.isWhole);
-    return isFirst || primary === undefined ? undefined : `until no guest runs on ${emptied} any more`;
+    return isFirst || primary === undefined ? undefined : `until no VM runs on ${emptied} any more`;
   }
   const marked = nodes.find((node) => findMaintenance(node) !== undefined);
   if (marked !== undefined) {
     return `for the end of the maintenance of ${marked.metadata.name}`;
   }
   const broken = others.find((other) => mayBecomeWhole(observed, other));
-  return broken === undefined ? undefined : `until ${broken.guest} is whole`;
+  return broken === undefined ? undefined : `until ${broken.guest} is protected again`;
 }
 
 function mayBecomeWhole({ nodes, agents, nowMs }: Observed, other: PairBrief): boolean {
@@ -164,7 +164,7 @@ function findEarlier({ others, nowMs }: Observed, { pair }: PairView, turnAt: st
   );
 }
 
-/** Whether the work that was begun in this turn goes on. */
+/** True while the work that started in this turn is in progress. */
 function keepsTurn({ nowMs }: Observed, view: PairView, substitute: ClusterNode | undefined): boolean {
   const { primary, notes, isWhole, hasEnded } = view;
   if (!isFresh(notes.turnAt, nowMs) || isWhole || hasEnded) {
@@ -173,7 +173,7 @@ function keepsTurn({ nowMs }: Observed, view: PairView, substitute: ClusterNode 
   return primary === undefined || substitute !== undefined || peerOf(view, primary).state.obstacle === undefined;
 }
 
-/** The maintenance of a node from which nothing of this guest has to move: it rests, it never ran, or only its standby is there. */
+/** Finds a maintenance that requires no move: the guest is shut down, never ran, or has only its standby on that node. */
 function findSettled({ sides, primary, hasEnded, isNew }: PairView, hasMoves: boolean): string | undefined {
   const [side, ...more] = sides.filter(isMaintained);
   const maintenance = findMaintenance(side?.state.node);

@@ -65,7 +65,7 @@ test.each<Case>([
   expect(ask(given)).toEqual(textWith("db", "spec.start"));
 });
 
-test("the time of waiting begins when the guest is to start, and ends with the waiting", () => {
+test("startAt is set when the guest is due to start, and cleared when the wait ends", () => {
   const observed = { protectedVm: { spec: { start: { order: 1 } } }, nowMs: Date.parse(at(60)) } as Observed;
   const view = (startAt: string | undefined, isNew: boolean): PairView =>
     ({ notes: { startAt }, isNew, sides: [] }) as unknown as PairView;

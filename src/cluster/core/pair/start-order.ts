@@ -1,9 +1,9 @@
 /**
- * Which guest starts before which (spec.start), when they start from their disks: at first, and after a loss that left no side with
- * the guest's memory, such as that of the power of both nodes. A takeover never comes here, for it needs no new QEMU.
+ * Start order (spec.start) for cold starts: the first boot, and a boot after both sides lost the guest's memory, as in
+ * a power failure. It does not apply to takeovers, which need no new QEMU.
  *
- * A guest waits for those of its namespace that have a lower order, until each of them runs (and is ready, if it has a readiness
- * probe) or until it has waited for long enough; since when is in its pair's notes (startAt).
+ * A guest waits until all guests in its namespace with a lower order run (and are ready, if they have a readiness
+ * probe), or until a timeout. The start of the wait is recorded in its pair's notes (startAt).
  */
 import { isTrue } from "../../../api/conditions.ts";
 import { findCondition, isGoing, type Pod } from "../objects/cluster-objects.ts";
@@ -14,18 +14,18 @@ import { isColdState, type PairView } from "../guest/pair-view.ts";
 import { type Observed } from "../guest/plan-types.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
-/** When the guest began to wait for its start; undefined if it runs, rests, or has no guest to wait for. */
+/** Returns the start of the wait, or undefined if the guest is running, shut down or first in order. */
 export function planStartAt({ nowMs, protectedVm }: Observed, view: PairView): string | undefined {
   return protectedVm.spec.start.order > 0 && isStarting(view)
     ? (view.notes.startAt ?? new Date(nowMs).toISOString())
     : undefined;
 }
 
-/** No side has it, and one is to make it from its disks. */
+/** True if a side is about to boot the guest from disk. */
 const isStarting = ({ isNew, sides }: PairView): boolean =>
   isNew || sides.some(({ report }) => report?.wantedShape === "primary");
 
-/** Whom the guest waits for; undefined when it may start. */
+/** Describes the guests that must start first. Returns undefined if this one may start. */
 export function findStartHold(observed: Observed, view: PairView): string | undefined {
   const { order, waitSeconds } = observed.protectedVm.spec.start;
   const { startAt } = view.notes;
@@ -41,7 +41,7 @@ export function findStartHold(observed: Observed, view: PairView): string | unde
   return awaited && `${awaited.protectedVm.metadata.name}${others} before it (spec.start)`;
 }
 
-/** A guest that rests, or that cannot be made, does not delay others. */
+/** A guest that is shut down or stalled does not delay others. */
 function hasStarted(observed: Observed, { protectedVm, pair }: Neighbour): boolean {
   if (pair === undefined) {
     return isStalled(protectedVm);

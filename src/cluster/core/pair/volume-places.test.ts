@@ -22,7 +22,7 @@ const claimOf = (volumeName: string | undefined, selected?: string): Claim => ({
   spec: { volumeName },
 });
 
-/** A cluster whose volume `disk-volume` can be used where one of the terms says. */
+/** A cluster whose volume `disk-volume` has these node affinity terms. */
 const withVolume = (nodeSelectorTerms: readonly Json[] | undefined): Observed =>
   ({
     findVolume: () => ({
@@ -62,7 +62,7 @@ describe("where a guest can be started", () => {
     expect(why).toEqual(isReachable ? undefined : textWith("shop/disk"));
   });
 
-  test("a claim that is about to be bound goes where the scheduler said", () => {
+  test("a claim that is about to be bound is tied to the scheduler's selected node", () => {
     const claims = [claimOf(undefined, "node-b")];
     expect(findUnreachable(withVolume(undefined), claims, nodeOf("node-a"))).toEqual(textWith("shop/disk", "node-b"));
     expect(findUnreachable(withVolume(undefined), claims, nodeOf("node-b"))).toBeUndefined();
@@ -74,7 +74,7 @@ describe("where a guest can be started", () => {
     expect(findUnreachable(withVolume(undefined), claims, nodeOf("node-a"))).toBeUndefined();
   });
 
-  test("a claim that nobody used goes anywhere", () => {
+  test("an unused claim allows any node", () => {
     expect(findUnreachable(withVolume(undefined), [claimOf(undefined)], nodeOf("node-a"))).toBeUndefined();
     expect(findLastNode([claimOf(undefined)])).toBeUndefined();
   });

@@ -1,6 +1,6 @@
 /**
- * Where a guest's first side can be for the sake of the volumes that are there already: a claim that is bound says so by the node
- * affinity of its volume, one that is about to be by the node that the scheduler chose for it.
+ * Node constraints that existing volumes put on a guest's first side: the node affinity of a bound claim's volume, or
+ * the scheduler's selected node for a pending claim.
  *
  * https://kubernetes.io/docs/concepts/storage/persistent-volumes/#node-affinity
  */
@@ -9,10 +9,10 @@ import { type Claim, type ClusterNode } from "../objects/cluster-objects.ts";
 import { claimNameOf, type GuestSource, listClaimVolumes } from "../guest/guest-source.ts";
 import { type Observed } from "../guest/plan-types.ts";
 
-/** The scheduler writes this annotation on a claim whose volume is made on the node of its first pod. */
+/** The scheduler writes this annotation on a claim whose volume is provisioned on the node of its first pod. */
 export const SELECTED_NODE_ANNOTATION = "volume.kubernetes.io/selected-node";
 
-/** Claims from which the guest is started and that were not made for it. They are in the guest's own namespace. */
+/** Lists the pre-existing claims that the guest starts from. They are in the guest's namespace. */
 export function listOriginalClaims(
   observed: Observed,
   source: GuestSource,
@@ -28,14 +28,14 @@ export function listOriginalClaims(
 const isMade = ({ dataVolumeTemplates }: GuestSource, name: string | undefined): boolean =>
   dataVolumeTemplates.some((template) => readText(template, "metadata", "name") === name);
 
-/** The node on which a claim was last used, or is about to be used; undefined if no claim says. */
+/** The node on which a claim was last used, or is about to be used; undefined if unknown. */
 export function findLastNode(claims: readonly Claim[]): string | undefined {
   return claims.map(readSelectedNode).find((node) => node !== undefined);
 }
 
 const readSelectedNode = ({ metadata }: Claim): string | undefined => metadata.annotations?.[SELECTED_NODE_ANNOTATION];
 
-/** Why no pod on this node can have all of the claims; undefined where one can, as far as can be seen. */
+/** Describes a claim that is known to be inaccessible from this node, if any. */
 export function findUnreachable(observed: Observed, claims: readonly Claim[], node: ClusterNode): string | undefined {
   const claim = claims.find((each) => !isReachable(observed, each, node));
   if (claim === undefined) {
@@ -83,6 +83,6 @@ function meets(value: string | undefined, requirement: Json): boolean {
   return test?.(value, Array.isArray(values) ? values.map(String) : []) ?? true;
 }
 
-/** What a person can do if none of the allowed nodes can use the claims. */
+/** The remedy if none of the allowed nodes can use the claims. */
 export const MOVE_REMEDY =
-  "let spec.placement name a node that can have it beside another, or copy the volume to where the guest is to be";
+  "add a node that can access it to spec.placement, or copy the volume to one of the VM's nodes";

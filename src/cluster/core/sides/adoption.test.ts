@@ -7,7 +7,7 @@ import { type Observed } from "../guest/plan-types.ts";
 import { type Subject } from "../pair/pair-spec.ts";
 import { planAdoptedInstance, planReturn } from "./adoption.ts";
 
-/** What the operator writes into a VirtualMachine whose annotation says that this is what it was. */
+/** Returns the patch that restores a VirtualMachine with this `original` annotation. */
 function returned(original: unknown): unknown {
   const virtualMachine = {
     apiVersion: "kubevirt.io/v1",
@@ -57,8 +57,8 @@ test("an adopted VirtualMachine loses the hook of the mode that Twinrun was inst
   expect(lan).toMatchObject({ name: "lan", binding: { name: "twinrun" } });
 });
 
-describe("a VirtualMachine that is given back", () => {
-  test("gets what the annotation says that it was", () => {
+describe("a VirtualMachine that is released", () => {
+  test("is restored from the annotation", () => {
     const original = {
       runStrategy: "Always",
       template: { metadata: { labels: null, annotations: { "twinrun.dev/guest": null } } },
@@ -66,7 +66,7 @@ describe("a VirtualMachine that is given back", () => {
     expect(returned(original)).toEqual(original);
   });
 
-  test("but is made no side of another's guest, whoever wrote the annotation", () => {
+  test("cannot become a side of another guest through a forged annotation", () => {
     const marks = { "twinrun.dev/guest": "victim-0a1b2c3d", "twinrun.dev/started-as": "standby", note: "mine" };
     const spec = returned({ template: { metadata: { labels: marks, annotations: marks }, spec: { hostname: "db" } } });
     const left = { "twinrun.dev/guest": null, "twinrun.dev/started-as": null, note: "mine" };

@@ -1,12 +1,13 @@
 /**
- * A VirtualMachine that is there already becomes the first side: its template gets the twin recipe, and its own instance runs
- * the guest. What is changed in it is remembered in an annotation of its own, as the patch that undoes it, written together
- * with the first change; so the VirtualMachine can be given back whatever became of the operator.
+ * Adoption of an existing VirtualMachine as the first side: its template is rewritten (twin-template.ts) and its own
+ * VMI runs the guest. An undo patch is stored in an annotation together with the first change, so the VirtualMachine
+ * can be restored whatever happens to the operator.
  *
- * `runStrategy: Manual`, for with another one KubeVirt starts a lost guest again from its own disk. To get an instance the
- * strategy is `Once` until there is one.
+ * It gets `runStrategy: Manual`, because otherwise KubeVirt would restart a lost guest from its own disk. To create a
+ * VMI, the strategy is `Once` until the VMI exists.
  *
- * A guest that runs without Twinrun's hook migrates first (live/), or is restarted once. A restart is the owner's to allow.
+ * A guest that runs without Twinrun's hook is either migrated first (live protection) or restarted once, with the
+ * user's consent.
  */
 import { ALLOW_RESTART_ANNOTATION } from "../../../api/requests.ts";
 import { vmiAnnotations, type VmiShape } from "../../../api/vmi-contract.ts";
@@ -20,13 +21,13 @@ import { type Action, deleteInstance, type Observed } from "../guest/plan-types.
 import { encodeRecipe, encodeTwinSide, type SidePlan, type Trouble } from "./side-template.ts";
 import { encodeInstance } from "../guest/twin-template.ts";
 
-/** On a VirtualMachine that is not adopted yet: the time from which on only the operator starts it. */
+/** On a VirtualMachine that is not adopted yet: the time since which only the operator starts it. */
 const RESERVED_ANNOTATION = "twinrun.dev/held-at";
-/** On a VirtualMachine that is ended before it is given back; see planHalt. */
+/** Marks a VirtualMachine that is stopped before it is released; see `planHalt`. */
 const HALTED_ANNOTATION = "twinrun.dev/halted";
 const SETTLE_MS = 3_000;
 
-/** A stranger is an instance that was made from the VirtualMachine as its owner wrote it, without Twinrun's marks. */
+/** True for a VMI that was created from the user's original template, without Twinrun's annotations. */
 export const isStranger = ({ metadata }: Vmi, guest: string): boolean =>
   metadata.annotations?.[vmiAnnotations.guest] !== guest;
 
@@ -51,8 +52,7 @@ export function sayRestart({ metadata }: Vmi): Trouble {
 }
 
 /**
- * Whether an instance is on a node and has not ended. Somebody would mind the end of such an instance, and its volumes
- * are on that node.
+ * True if the VMI is scheduled and has not terminated. Deleting it would be disruptive, and its volumes are on that node.
  */
 export const mayHaveGuest = (vmi: Vmi): boolean => vmi.status?.nodeName !== undefined && !isFinal(vmi);
 
@@ -74,12 +74,15 @@ export function planReservation(
   const { metadata } = virtualMachine;
   const reserving = planStartsReserved(virtualMachine, nowMs);
   if (stranger !== undefined) {
-    const why = "it does not run, and is to be started with Twinrun's hook";
+    const why = "it is not running and must be started with Twinrun's hook";
     const ends = isGoing(stranger) ? [] : [deleteInstance(stranger, why, stranger.metadata.resourceVersion)];
-    return { actions: [...reserving, ...ends], waitsFor: `the end of ${stranger.metadata.name}, which does not run` };
+    return {
+      actions: [...reserving, ...ends],
+      waitsFor: `the deletion of ${stranger.metadata.name}, which is not running`,
+    };
   }
   if (reserving.length > 0) {
-    return { actions: reserving, waitsFor: `VirtualMachine ${metadata.name} to be started by nobody else` };
+    return { actions: reserving, waitsFor: `VirtualMachine ${metadata.name} to be set to runStrategy Manual` };
   }
   return planSettling(metadata, nowMs);
 }
@@ -87,7 +90,7 @@ export function planReservation(
 function planSettling({ name, annotations }: VirtualMachine["metadata"], nowMs: number): Reservation {
   const reservedMs = nowMs - Date.parse(annotations?.[RESERVED_ANNOTATION] ?? "");
   return reservedMs >= 0 && reservedMs < SETTLE_MS
-    ? { actions: [], waitsFor: `the volumes of ${name} to stay where they are`, settlesInMs: SETTLE_MS - reservedMs }
+    ? { actions: [], waitsFor: `the volume bindings of ${name} to settle`, settlesInMs: SETTLE_MS - reservedMs }
     : { actions: [] };
 }
 
@@ -95,7 +98,7 @@ function planStartsReserved(virtualMachine: VirtualMachine, nowMs: number): read
   const { spec = {} } = virtualMachine;
   const patch = startsByItself(spec) ? planPatch(virtualMachine, leaveRunning(spec), "Manual") : undefined;
   const annotations = { [RESERVED_ANNOTATION]: new Date(nowMs).toISOString() };
-  // The patch does not name a version, so that it cannot lose against KubeVirt, which writes often while it starts an instance.
+  // No resourceVersion precondition: it would conflict with KubeVirt, which writes often while it starts a VMI.
   return patch === undefined ? [] : [patchAnyVersion(virtualMachine, mergeJson(patch, { metadata: { annotations } }))];
 }
 
@@ -111,7 +114,7 @@ export function planHold(virtualMachine: VirtualMachine): readonly Action[] {
 export const isReserved = ({ virtualMachine }: Pick<GuestSource, "virtualMachine">): boolean =>
   virtualMachine?.metadata.annotations?.[RESERVED_ANNOTATION] !== undefined;
 
-/** Reserves an adopted VirtualMachine again, so that it can be placed anew; undefined when it is reserved. */
+/** Reserves an adopted VirtualMachine for a new placement. Returns undefined if it is already reserved. */
 export function planReservationAgain({ nowMs }: Observed, source: GuestSource): Action | undefined {
   const annotations = { [RESERVED_ANNOTATION]: new Date(nowMs).toISOString() };
   return source.virtualMachine === undefined || isReserved(source)
@@ -124,7 +127,7 @@ const startsByItself = (spec: Json): boolean =>
 
 type Adopted = { readonly side: PairSide; readonly shape: VmiShape | undefined };
 
-/** `shape` is undefined when the instance is there: then the VirtualMachine only has to stay as it is. */
+/** `shape` is undefined if the VMI exists, in which case no start is requested. */
 export function planAdoptedInstance(subject: Subject, view: PairView, { side, shape }: Adopted): SidePlan {
   const { virtualMachine } = subject.source;
   if (virtualMachine === undefined) {
@@ -146,7 +149,7 @@ function describeFailure({ status }: VirtualMachine): string {
   return message === undefined ? "" : `: ${message}`;
 }
 
-/** Changes the VirtualMachine before the foreign instance ends, so that nothing starts that instance again. */
+/** Patches the VirtualMachine before the unmanaged VMI terminates, so that it is not restarted. */
 export function planAdoption(subject: Subject, view: PairView): readonly Action[] {
   const [first] = view.sides;
   return planAdoptedInstance(subject, view, { side: first, shape: undefined }).actions;
@@ -160,12 +163,12 @@ function encodeAdopted(subject: Subject, view: PairView, adopted: { side: PairSi
     spec: instance,
   } = encodeInstance(encodeRecipe(subject, view), encodeTwinSide(adopted, new Map()));
   const template = readObject(spec, "template");
-  // The recipe has everything that the template had, except what it removed.
+  // These maps replace the template's, so that removed keys stay removed.
   const metadata = { ...readObject(template, "metadata"), labels, annotations };
   return { ...leaveRunning(spec), template: { ...template, metadata, spec: instance } };
 }
 
-/** The old field `running` cannot stand beside runStrategy. */
+/** The deprecated field `running` and runStrategy are mutually exclusive. */
 const leaveRunning = (spec: Json): Json =>
   Object.fromEntries(Object.entries(spec).filter(([field]) => field !== "running"));
 
@@ -191,7 +194,7 @@ function encodeOriginal(spec: Json, desired: Json, known: string | undefined): J
   return isSameJson(undo, original) ? {} : { [ORIGINAL_ANNOTATION]: JSON.stringify(original) };
 }
 
-/** A VirtualMachine that was stopped runs by the time it is given back. With Halted KubeVirt would end it. */
+/** A VirtualMachine that was stopped at adoption is running when it is released, and Halted would stop it. */
 function keepRunning(spec: Json): Json {
   const { running, ...others } = spec;
   const wasStopped = running === false || others["runStrategy"] === "Halted";
@@ -206,24 +209,24 @@ function patchAnyVersion({ metadata }: VirtualMachine, patch: Json): Action {
   return { tag: "patchObject", kind: "VirtualMachine", name, patch };
 }
 
-/** A patch that was worked out from an older version is refused, and worked out again. */
+/** Adds an optimistic concurrency check. After a conflict the patch is planned again. */
 function withVersion(patch: Json, resourceVersion: string | undefined): Json {
   return resourceVersion === undefined ? patch : mergeJson(patch, { metadata: { resourceVersion } });
 }
 
-/** Prevents KubeVirt from making another instance of the adopted template; undefined when it makes none. */
+/** Prevents KubeVirt from creating another VMI from the adopted template. Returns undefined if no start is pending. */
 export function planNoRestart(virtualMachine: VirtualMachine): Action | undefined {
   const isToStart = readText(virtualMachine.spec, "runStrategy") === "Once";
   return isToStart ? patchMachine(virtualMachine, { spec: { runStrategy: "Manual" } }) : undefined;
 }
 
-/** Whether {@link planHalt} has begun. */
+/** True once {@link planHalt} has begun. */
 export const isToBeHalted = ({ virtualMachine }: Observed): boolean =>
   virtualMachine?.metadata.annotations?.[HALTED_ANNOTATION] !== undefined;
 
 /**
- * Ends an adopted VirtualMachine whose guest must not go on from its disks; empty when that is done. It is written into the
- * patch that gives the VirtualMachine back, because the reason is not known any more when the pair is gone.
+ * Halts an adopted VirtualMachine that must not run from its own disks. Returns no actions once done. The halt is
+ * written into the undo patch, because its reason is no longer known once the pair is deleted.
  */
 export function planHalt(observed: Observed, why: string): readonly Action[] {
   const { virtualMachine, findVmi } = observed;
@@ -244,7 +247,7 @@ export function planHalt(observed: Observed, why: string): readonly Action[] {
   ];
 }
 
-/** Gives the VirtualMachine back as it was, its instance still running; undefined when that is done. */
+/** Restores the original VirtualMachine and leaves its VMI running. Returns no actions once done. */
 export function planReturn({ virtualMachine, vmis }: Observed, guest: string): readonly Action[] {
   if (virtualMachine === undefined) {
     return [];
@@ -269,7 +272,9 @@ export function planReturn({ virtualMachine, vmis }: Observed, guest: string): r
   return [...own, ...(instance === undefined ? [] : stripMarks(instance, guest))];
 }
 
-/** The annotation is in its owner's hands, and we write with rights of our own: nothing in it may make a side of somebody's guest. */
+/**
+ * Users control the annotation, but the operator applies it with its own permissions, so it must not set Twinrun's keys.
+ */
 function dropMarks(patch: Json): Json {
   const metadata = readObject(patch, "template", "metadata");
   const dropped = Object.entries(metadata).map(([field, values]) => {
@@ -281,7 +286,7 @@ function dropMarks(patch: Json): Json {
     : { ...patch, template: { ...readObject(patch, "template"), metadata: Object.fromEntries(dropped) as Json } };
 }
 
-/** The shape and the hook's label stay: the hook is asked again on the target of a live migration, and has to refuse it. */
+/** The shape and the hook's label stay: the hook runs again on the target of a live migration, and has to refuse it. */
 function stripMarks({ metadata }: Vmi, guest: string): readonly Action[] {
   if (metadata.labels?.["twinrun.dev/guest"] !== guest) {
     return [];

@@ -1,12 +1,12 @@
 /**
- * A drain that was cancelled. KubeVirt leaves its request in the status of the instance; left there it would move or end the guest
- * when somebody cordons the node the next time, for whatever reason.
+ * Cleanup after a cancelled drain. KubeVirt leaves the evacuation request in the VMI's status, where it would move or
+ * stop the guest the next time the node is cordoned.
  */
 import { type Json } from "../../../lib/json-merge.ts";
 import { type PairSide } from "../guest/pair-view.ts";
 import { type Action } from "../guest/plan-types.ts";
 
-/** Takes the request out of an instance, as `virtctl evacuate-cancel` does. */
+/** Clears the request, as `virtctl evacuate-cancel` does. */
 export const WITHOUT_REQUEST: Json = { status: { evacuationNodeName: null } };
 
 export const planDrainCancelled = ({ isDrainCancelled, vmiName }: PairSide): readonly Action[] =>

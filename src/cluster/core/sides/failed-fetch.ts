@@ -1,4 +1,4 @@
-/** Takes away a volume that could not be fetched (cluster/core/guest/fetch-notes.ts), so that an empty one is made in its place. */
+/** Replacement of a volume whose import failed (cluster/core/guest/fetch-notes.ts) with an empty one. */
 import { isGoing } from "../objects/cluster-objects.ts";
 import { isOfSide } from "../../../api/guest-names.ts";
 import { hasFetchFailed } from "../guest/fetch-notes.ts";
@@ -7,7 +7,7 @@ import { deleteInstance, type Observed } from "../guest/plan-types.ts";
 import { type SidePlan } from "./side-template.ts";
 import { deleteVolume } from "./volumes.ts";
 
-/** Undefined unless a volume of this side is given up. The side's instance goes first, because it holds the claim. */
+/** Returns undefined unless an import was abandoned. The side's VMI is deleted first, because it holds the claim. */
 export function planFailedFetch(observed: Observed, { notes }: PairView, side: PairSide): SidePlan | undefined {
   const { vmi, vmiName, mark } = side;
   const failed = (notes.unfetched ?? [])
@@ -17,7 +17,7 @@ export function planFailedFetch(observed: Observed, { notes }: PairView, side: P
   if (failed === undefined || vmi?.status?.phase === "Running") {
     return undefined;
   }
-  const why = `volume ${failed.metadata.name} cannot be fetched from its address, and is made empty`;
+  const why = `volume ${failed.metadata.name} cannot be fetched from its URL and is recreated empty`;
   const action = vmi === undefined ? deleteVolume(failed, why) : deleteInstance(vmi, why);
   return { actions: isGoing(vmi ?? failed) ? [] : [action], waitsFor: `a new volume: ${why}` };
 }

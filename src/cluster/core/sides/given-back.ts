@@ -1,12 +1,12 @@
 /**
- * Drains of instances that run on after their VirtualMachine was given back. Until its restart such an instance is as Twinrun made
- * it: with the eviction strategy External KubeVirt refuses every eviction and waits for somebody to move the guest, and with the
- * shim in its QEMU the guest cannot be live-migrated.
+ * Drain handling for VMIs that keep running after their VirtualMachine was released. Until a restart they keep the
+ * eviction strategy External, so KubeVirt blocks evictions and waits for another controller, and the shim in QEMU
+ * prevents live migration.
  */
 import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { isFinal, isGoing, type Vmi } from "../objects/cluster-objects.ts";
 
-/** The guest as whose side the instance was made; undefined for one that was not given back. */
+/** Returns the guest that a released VMI belonged to, or undefined for any other VMI. */
 export function findFormerGuest({ metadata }: Vmi): string | undefined {
   return metadata.labels?.[GUEST_LABEL] === undefined ? metadata.annotations?.[vmiAnnotations.guest] : undefined;
 }
@@ -15,14 +15,14 @@ export const isDrained = (vmi: Vmi): boolean =>
   (vmi.status?.evacuationNodeName ?? "") !== "" && !isGoing(vmi) && !isFinal(vmi);
 
 export type DrainAnswer =
-  /** The instance ends, as by any eviction, and KubeVirt starts its VirtualMachine elsewhere if that is to run. */
+  /** Delete the VMI, as in a normal eviction. KubeVirt restarts it elsewhere if its run strategy requires. */
   | { readonly tag: "end" }
-  /** The owner of the VirtualMachine wants no drain to end it. */
+  /** The eviction strategy forbids stopping the VM. */
   | { readonly tag: "wait"; readonly message: string }
-  /** A program of its owner's moves it. */
+  /** An external controller moves the VM. */
   | { readonly tag: "none" };
 
-/** `strategy` is what the VirtualMachine says about evictions, else what the cluster says; KubeVirt's default is None. */
+/** `strategy` is the VirtualMachine's eviction strategy, or else the cluster's. KubeVirt's default is None. */
 export function answerDrain({ metadata: { namespace = "default", name } }: Vmi, strategy = "None"): DrainAnswer {
   switch (strategy) {
     case "External":

@@ -1,5 +1,6 @@
 /**
- * Ending the protection of a VirtualMachine deletes the second replica's volumes. That needs consent when they are more than a copy.
+ * Data loss guard. Unprotecting a VirtualMachine deletes the second replica's volumes, which needs consent if they hold
+ * the only current data.
  */
 import { DISCARD_DISKS_ANNOTATION } from "../../../api/requests.ts";
 import { isOtherMachine } from "../guest/other-machine.ts";
@@ -12,7 +13,7 @@ import { listWrittenClaims } from "./owner-volumes.ts";
 import { listOwnedVolumes } from "./volumes.ts";
 import { findGenerationConflict } from "../guest/replica-conflict.ts";
 
-/** Why the adopted VirtualMachine will not have the VM's disks afterwards; undefined if it will. */
+/** Explains why the adopted VirtualMachine will not have the VM's disks afterwards; undefined if it will. */
 export function findMissingOriginal(
   observed: Observed,
   view: PairView,
@@ -36,7 +37,7 @@ const isReleased = ({ sides }: PairView): boolean => sides.some(({ report }) => 
 const hasSecondCopy = (view: PairView): boolean =>
   (view.isInSync || view.term > 1 || readNotedTerm(view.notes) > 0) && !isReleased(view);
 
-/** A quorum that was lost or restored may name the stale replica as the owner. Agents go on reporting the highest term then. */
+/** A quorum that was lost or restored may name the stale replica as the owner. Agents keep reporting the highest term then. */
 export function findOutdatedRecord(view: PairView): string | undefined {
   const { term, notes, sides, isInSync } = view;
   const { owner } = notes;
@@ -66,6 +67,6 @@ export function sayLastCopy(
   );
   const message =
     `${why}, so the deletion may destroy the last copy of the VM's disks (${[...names].join(", ") || "in its pod"}). Copy ` +
-    `what you need, then annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true, which ends the VM and deletes them`;
+    `what you need, then annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true, which stops the VM and deletes them`;
   return { reason: "LastCopy", message };
 }

@@ -34,9 +34,9 @@ export type NamespaceMove = {
   readonly actions?: readonly Action[];
   /** The node whose old replica gets no new instance. */
   readonly retiredNode?: string;
-  /** Set when the GuestPair is to name the successor. */
+  /** Set when the GuestPair must switch to the successor. */
   readonly moved?: PairSide;
-  /** Why the move does not proceed. */
+  /** The reason why the move is deferred. */
   readonly deferred?: string;
 };
 
@@ -87,7 +87,7 @@ const describeMove = ({ node, vmiName }: PairSide): string =>
 
 const defer = (old: PairSide, until: string): NamespaceMove => ({ deferred: `${describeMove(old)}: ${until}` });
 
-/** With an obstacle there is no successor either, which would hold memory and block a drain. */
+/** A blocked move gets no successor, which would hold memory and block a drain. */
 function findMoveObstacle(observed: Observed, view: PairView, { old, successor }: Replicas): string | undefined {
   const { metadata, spec } = observed.protectedVm;
   if (view.hasEnded) {

@@ -1,6 +1,6 @@
 /**
- * The marks on what is made for a guest, by which the operator finds it again. Whoever edits them away gets them back: without
- * them an instance or a volume would outlive its guest unseen.
+ * Repair of the labels and annotations by which the operator finds a guest's objects. Without them, a VMI or volume
+ * would be orphaned when the guest is deleted.
  */
 import { vmiAnnotations } from "../../../api/vmi-contract.ts";
 import { hasJson } from "../../../lib/json-merge.ts";
@@ -15,7 +15,7 @@ export function planMarks(subject: Subject, side: PairSide): readonly Action[] {
   const { guest } = subject.identity;
   const { labels, annotations } = encodeMarks(subject.identity);
   const { vmi } = side;
-  // An instance that still runs as before the adoption is no side of the guest yet.
+  // A VMI from before the adoption is not a side of the guest.
   const isStranger = side.isVirtualMachine && vmi?.metadata.annotations?.[vmiAnnotations.guest] !== guest;
   return [
     ...(vmi === undefined || isStranger
@@ -44,7 +44,7 @@ function listOwnVolumes({ observed, source, identity }: Subject, side: PairSide)
     .flatMap(({ claim }) => findVolume(observed, claim) ?? []);
 }
 
-/** The claim of a DataVolume is CDI's. */
+/** A DataVolume's claim is managed by CDI. */
 const findVolume = (observed: Observed, name: Parameters<Observed["findClaim"]>[0]): DataVolume | Claim | undefined =>
   observed.findDataVolume(name) ?? observed.findClaim(name);
 

@@ -1,7 +1,7 @@
 /**
- * Whether the volumes that a guest is to boot from are the ones that it wrote to. What the owner boots from is copied over the other
- * side, so a volume that was made anew would cost the last good copy as well. A name does not tell: KubeVirt and CDI make a deleted
- * volume again by themselves. The uids of the claims are therefore kept in the pair's notes.
+ * Check that a guest boots from the volumes that it wrote to. The owner's disks overwrite the other side's, so a
+ * recreated volume would also destroy the last good copy. Names are not enough, because KubeVirt and CDI recreate
+ * deleted volumes, so the claims' UIDs are stored in the pair's notes.
  */
 import { isGoing } from "../objects/cluster-objects.ts";
 import { type GuestNotes } from "../objects/guest-notes.ts";
@@ -11,7 +11,7 @@ import { readText } from "../../../lib/json-merge.ts";
 import { type Subject } from "../pair/pair-spec.ts";
 import { listSideVolumes } from "./volumes.ts";
 
-/** `uid` is undefined for a claim that is gone, is going, or has lost its volume. */
+/** `uid` is undefined for a claim that is missing, is terminating, or has lost its volume. */
 type WrittenClaim = { readonly volume: string; readonly name: string; readonly uid: string | undefined };
 
 export function listWrittenClaims({ observed, source, identity }: Subject, side: PairSide): readonly WrittenClaim[] {
@@ -25,7 +25,7 @@ export function listWrittenClaims({ observed, source, identity }: Subject, side:
     });
 }
 
-/** Notes the claims of each of `sides` that is seen to have the guest's data. Nothing is noted before a copy or a migration. */
+/** Records the claims of each side that is known to hold the guest's data, starting with the first sync or migration. */
 export function planClaimNotes(subject: Subject, view: PairView, sides: readonly PairSide[]): GuestNotes["claims"] {
   const { notes, primary } = view;
   if (notes.inSyncTerm === undefined && !view.isInSync && notes.running === undefined) {
@@ -46,7 +46,7 @@ function readUids(subject: Subject, side: PairSide): Readonly<Record<string, str
   return side.vmi?.status?.phase === "Running" && uids.length === claims.length ? Object.fromEntries(uids) : undefined;
 }
 
-/** Why the guest must not boot on this side, with the ways out; undefined if it may. */
+/** Explains why the guest must not boot on this side, with remedies. Returns undefined if it may. */
 export function findLostVolume(subject: Subject, view: PairView, side: PairSide): string | undefined {
   if (view.notes.inSyncTerm === undefined && view.term <= 1) {
     return undefined;
@@ -61,12 +61,12 @@ export function findLostVolume(subject: Subject, view: PairView, side: PairSide)
   const elsewhere = `run it from the copy on ${peer}, which may be older (${force(peer)})`;
   const gone = claims.find(({ uid }) => uid === undefined);
   if (gone !== undefined) {
-    return `volume ${gone.name}, which the guest is to boot from on ${side.node}, is lost: ${elsewhere}, or restore the claim`;
+    return `volume ${gone.name}, which the VM needs to boot on ${side.node}, is lost: ${elsewhere}, or restore the claim`;
   }
   const other = noted && claims.find(({ volume, uid }) => uid !== noted[volume]);
   return other === undefined || isForced(view, side)
     ? undefined
-    : `volume ${other.name} is not the one that the guest wrote to on ${side.node}: ${elsewhere}; or boot it from this ` +
+    : `volume ${other.name} is not the one that the VM wrote to on ${side.node}: ${elsewhere}; or boot it from this ` +
         `volume, which overwrites that copy (${force(side.node)})`;
 }
 
@@ -75,6 +75,6 @@ export const sayForceOwner = ({ name, namespace }: Subject["identity"], node: st
 
 const hadNoClaim = (noted: object | undefined): boolean => noted !== undefined && Object.keys(noted).length === 0;
 
-/** A person has taken the disks of this side as they are. That is used up once they were copied. */
+/** True if a user has accepted this side's disks with an override. The override expires with the next sync. */
 const isForced = ({ term, notes }: PairView, { report }: PairSide): boolean =>
   report?.override?.term === term && notes.inSyncTerm !== term;

@@ -1,17 +1,17 @@
 /**
- * The end of a ProtectedVM. A guest that exists only under protection is deleted with everything that was made for it. An
- * adopted VirtualMachine is given back, and its guest does not notice:
+ * ProtectedVM deletion. A guest created from a template is deleted with all its objects. An adopted VirtualMachine is
+ * released without interrupting its guest:
  *
- *   guest on the other side --it moves back--> on its own side --intent Release--> released --> the pair goes --> the
- *   VirtualMachine gets its own fields again, second side and volumes go --> the finalizer goes
+ *   guest on the other side --switchover--> on its own side --intent Release--> released --> pair deleted -->
+ *   VirtualMachine restored, second side and volumes deleted --> finalizer removed
  *
- * A template may name claims that were there before, as that of an imported guest does. They are its owner's and stay, so the guest
- * moves back to them first, too: what it wrote elsewhere since goes with the rest. Who does not want it says so.
+ * A template may reference pre-existing claims, as for an imported guest. They belong to the user and are retained, so
+ * the guest first moves back to them too, or its later writes would be lost. Users can opt out with an annotation.
  *
- * A guest that runs at another site by now is neither moved back nor released: it would run twice. Its instances are deleted, and an
- * adopted VirtualMachine is given back Halted.
+ * A guest that now runs at another site is neither moved back nor released, because it would run twice. Its VMIs are
+ * deleted, and an adopted VirtualMachine is restored as Halted.
  *
- * Each pass takes away one thing, and the next one when that is gone.
+ * Each pass deletes one object, and the next pass waits until it is gone.
  */
 import { DISCARD_DISKS_ANNOTATION, requestAnnotations, parseOverrideRequest } from "../../../api/requests.ts";
 import { isStranger, isToBeHalted, mayHaveGuest, planHalt, planNoRestart, planReturn, isReserved } from "./adoption.ts";
@@ -34,9 +34,9 @@ import { findMissingOriginal, findOutdatedRecord, findUncopiedWrites, sayLastCop
 export const FINALIZER = "twinrun.dev/protection";
 
 export type DeletionStep =
-  /** The guest has to be back on its own side first: the pair is looked after until then. */
+  /** The guest must first move back to its own side. The pair is reconciled until then. */
   | { readonly tag: "handBack"; readonly node: string; readonly says: string }
-  /** The owner's engine lets go of the guest. */
+  /** The owner's engine releases the guest. */
   | { readonly tag: "release"; readonly says: string }
   | {
       readonly tag: "remove";
@@ -46,7 +46,7 @@ export type DeletionStep =
       readonly stalled?: { readonly reason: StalledReason; readonly message: string };
     };
 
-/** `subject` is undefined when there is nothing any more that the guest could be made from. */
+/** `subject` is undefined if the guest's source no longer exists. */
 export function planDeletion(
   observed: Observed,
   guest: string,
@@ -92,14 +92,14 @@ function planLastCopy(observed: Observed, view: PairView, subject: Subject | und
   return forced === undefined ? awaitConsent(observed, why) : { tag: "handBack", node: forced.node, says: why };
 }
 
-/** The VirtualMachine must not boot from disks that are stale, or that KubeVirt creates anew. */
+/** The VirtualMachine must not boot from disks that are stale, or that KubeVirt recreates. */
 function giveUp(observed: Observed, view: PairView): DeletionStep {
-  const says = "the guest's newest disks are discarded";
+  const says = "the VM's newest disks are discarded";
   const actions = isOtherMachine(observed) ? [] : planHalt(observed, says);
   return { tag: "remove", actions: actions.length === 0 ? [deletePair(view)] : actions, says };
 }
 
-/** The disks that stay are not the guest's any more, so the other side's volumes are all that is left of it. */
+/** If the retained disks were lost or replaced, the other side's volumes are the only copy. */
 function keepOnlyCopy(subject: Subject, view: PairView): DeletionStep | undefined {
   const { observed } = subject;
   const { hasEnded, sides } = view;
@@ -109,8 +109,8 @@ function keepOnlyCopy(subject: Subject, view: PairView): DeletionStep | undefine
   }
   const start = hasEnded ? `annotate the ProtectedVM with ${requestAnnotations.start}=true, and then ` : "";
   const says =
-    `a volume of the guest on ${own.node} is lost, and the deletion would take the only copy: ${start}do what the ` +
-    `condition Stalled says; or annotate it with ${DISCARD_DISKS_ANNOTATION}=true, and the copy is lost`;
+    `a volume of the VM on ${own.node} is lost, and the deletion would destroy the only copy: ${start}follow the ` +
+    `instructions in the Stalled condition; or annotate it with ${DISCARD_DISKS_ANNOTATION}=true to discard the copy`;
   return findLostVolume(subject, view, own) === undefined ? undefined : { tag: "handBack", node: own.node, says };
 }
 
@@ -129,7 +129,7 @@ function planWayBack(observed: Observed, guest: string, view: PairView): Deletio
 const hasLeftInReturn = ({ previous }: Observed): boolean =>
   ["Returned", "Overtaken"].includes(previous?.recovery?.return?.phase ?? "");
 
-/** A report may still say so when a person has taken disasterRecovery away, to go on here, or a return was called off. */
+/** A report may still show Superseded after a user removed disasterRecovery to resume here, or cancelled a failback. */
 function runsAtOtherSite(view: PairView): boolean {
   const courier = findCourier(view);
   const hasPolicy = view.pair.spec.recovery !== undefined && findReturnOrder(view.pair) === undefined;
@@ -137,19 +137,19 @@ function runsAtOtherSite(view: PairView): boolean {
 }
 
 function planSuperseded(observed: Observed, view: PairView): DeletionStep {
-  const why = "the guest runs at another site";
+  const why = "the VM runs at another site";
   const machine = isOtherMachine(observed) ? undefined : observed.virtualMachine;
   const halting = machine === undefined ? [] : planHalt(observed, why);
   const kept =
-    machine === undefined ? "" : `; VirtualMachine ${machine.metadata.name} is given back Halted, with stale disks`;
-  const says = `${why}, so it is ended here${kept}`;
+    machine === undefined ? "" : `; VirtualMachine ${machine.metadata.name} is released as Halted, with stale disks`;
+  const says = `${why}, so it is stopped here${kept}`;
   const actions = halting.length === 0 ? [deletePair(view)] : halting;
   return { tag: "remove", actions, says, events: [{ type: "Warning", reason: "Superseded", message: says }] };
 }
 
 /**
- * Without its pair the guest cannot move back, so its owner's disks may be stale, and a person has to give the others up. No engine
- * lets the packets of its instance out any more. Undefined when the rest can be removed.
+ * Without its pair the guest cannot move back, so the original disks may be stale and a user must agree to discard the
+ * others. No engine releases the VMI's output any more. Returns undefined once the remaining objects can be removed.
  */
 function planWithLostPair(observed: Observed, guest: string): DeletionStep | undefined {
   if (!isPairLost(observed, guest) && !isPairDeletedByOther(observed, guest)) {
@@ -160,11 +160,11 @@ function planWithLostPair(observed: Observed, guest: string): DeletionStep | und
     return { tag: "remove", actions: [], says: stalled.message, stalled };
   }
   const actions = hasNeverLeft(observed) ? [] : planHalt(observed, "its GuestPair was deleted");
-  const says = "the VirtualMachine is given back Halted, for its disks may be stale";
+  const says = "the VirtualMachine is released as Halted, because its disks may be stale";
   return actions.length === 0 ? undefined : { tag: "remove", actions, says, stalled };
 }
 
-/** The operator deletes the pair only after the status has said Deleting, and never while it waits for consent. */
+/** The operator deletes the pair only after the status shows Deleting, and never while it waits for consent. */
 function isPairDeletedByOther(observed: Observed, guest: string): boolean {
   const wasDeleting = observed.previous?.conditions?.some(({ reason }) => reason === "Deleting") === true;
   return (
@@ -172,7 +172,7 @@ function isPairDeletedByOther(observed: Observed, guest: string): boolean {
   );
 }
 
-/** The ordinary instance from which the guest was to migrate still runs, and no other one does. Then its disks are not stale. */
+/** True if the migration's source is the only running VMI, so its disks are current. */
 function hasNeverLeft(observed: Observed): boolean {
   const { phase, instanceUid } = observed.previous?.liveProtection ?? {};
   const [only, ...others] = observed.vmis.filter(mayHaveGuest);
@@ -183,7 +183,7 @@ function hasNeverLeft(observed: Observed): boolean {
 export const isDiscarded = ({ protectedVm }: Observed): boolean =>
   protectedVm.metadata.annotations?.[DISCARD_DISKS_ANNOTATION] === "true";
 
-/** The deletion of a namespace takes both replicas. To wait for consent then would save nothing, and block that deletion. */
+/** The deletion of a namespace removes both replicas. Waiting for consent then would save nothing, and block that deletion. */
 function mayDiscard(observed: Observed): boolean {
   const { virtualMachine, vmis } = observed;
   const objects = [...vmis, ...listOwnedVolumes(observed), ...(virtualMachine === undefined ? [] : [virtualMachine])];
@@ -206,10 +206,10 @@ function planReturnToMachine(observed: Observed, guest: string, view: PairView):
 const letGo = (view: PairView): DeletionStep => ({
   tag: "remove",
   actions: [deletePair(view)],
-  says: "the agents let go of the guest",
+  says: "the agents are releasing the VM",
 });
 
-/** Moves the guest back to its owner's claims; undefined when they have its last writes, or nobody wants them. */
+/** Moves the guest back to the user's claims. Returns undefined if they are current or the data may be discarded. */
 function planReturnToClaims(observed: Observed, view: PairView): DeletionStep | undefined {
   const last = view.primary?.node ?? findLastOwner(view);
   const origin = view.sides.find(({ isOrigin }) => isOrigin)?.node;
@@ -218,8 +218,8 @@ function planReturnToClaims(observed: Observed, view: PairView): DeletionStep | 
   }
   const claims = listKeptClaims(observed);
   const says =
-    `what the guest wrote on ${last} is not in PersistentVolumeClaim ${claims.join(", ")}, which stays: ` +
-    `${sayWayBack(view, origin)}; or annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true, and it is lost`;
+    `data that the VM wrote on ${last} is not in PersistentVolumeClaim ${claims.join(", ")}, which is retained: ` +
+    `${sayWayBack(view, origin)}; or annotate the ProtectedVM with ${DISCARD_DISKS_ANNOTATION}=true to discard the data`;
   return claims.length === 0 ? undefined : { tag: "handBack", node: origin ?? last, says };
 }
 
@@ -228,11 +228,11 @@ function sayWayBack({ hasEnded }: PairView, origin: string | undefined): string 
     return "the node that had it was replaced, so copy the disks yourself (kubectl twinrun export)";
   }
   return hasEnded
-    ? `annotate the ProtectedVM with ${requestAnnotations.start}=true, and the guest moves back to ${origin}`
-    : `the guest moves back to ${origin} as soon as that is in sync (half copied, the claim is of no use)`;
+    ? `annotate the ProtectedVM with ${requestAnnotations.start}=true to move the VM back to ${origin}`
+    : `the VM moves back to ${origin} once that replica is in sync (a partially copied claim is unusable)`;
 }
 
-/** Claims that the guest writes to, that were not made for it, and that are not being deleted. */
+/** Lists the pre-existing writable claims that are not being deleted. */
 function listKeptClaims(observed: Observed): readonly string[] {
   const choice = findAnySource(observed);
   const claims =
@@ -251,18 +251,18 @@ function keepNewerDisks(observed: Observed, view: PairView, own: PairSide): Dele
   }
   const last = findLastOwner(view) ?? "the other node";
   const says =
-    `the guest shut itself down on ${last}, whose disks may be newer than those of its VirtualMachine: annotate the ` +
-    `ProtectedVM with ${requestAnnotations.start}=true, and it moves back; or with ${DISCARD_DISKS_ANNOTATION}=true, and they are lost`;
+    `the VM shut itself down on ${last}, whose disks may be newer than those of its VirtualMachine: annotate the ` +
+    `ProtectedVM with ${requestAnnotations.start}=true to move it back, or with ${DISCARD_DISKS_ANNOTATION}=true to discard them`;
   return { tag: "handBack", node: own.node, says };
 }
 
 function planRelease(view: PairView, own: PairSide): DeletionStep {
   const { primary, pair } = view;
   if (primary === own) {
-    return { tag: "release", says: "the guest is released from protection" };
+    return { tag: "release", says: "the VM is being released from protection" };
   }
-  const where = primary === undefined ? "no side runs the guest" : `the guest runs on ${primary.node}`;
-  const says = `${where} and has to be back on ${own.node}, where its VirtualMachine is${sayMeanwhile(view)}`;
+  const where = primary === undefined ? "the VM is not running" : `the VM runs on ${primary.node}`;
+  const says = `${where} and must move back to ${own.node}, where its VirtualMachine is${sayMeanwhile(view)}`;
   // The owner may have been told to release the guest, and may have moved since.
   return pair.spec.intent === "Release" && primary === undefined
     ? { tag: "release", says }
@@ -275,23 +275,20 @@ function sayMeanwhile(view: PairView): string {
   }
   const lack = findMoveLack(view);
   const waits = lack === undefined ? "" : `; it waits for ${lack}`;
-  return view.isInSync ? waits : "; that side has to be in sync first";
+  return view.isInSync ? waits : "; that replica has to be in sync first";
 }
 
-/** This side is to run the guest, but its agent has no QEMU yet. */
+/** True if this side is the primary but has no QEMU yet. */
 export const isUnstarted = ({ primary }: PairView, own: PairSide): boolean =>
   primary === own && own.report?.wantedShape !== undefined;
 
-/**
- * A guest that no engine has had since it was made is paused: KubeVirt has to start it anew. One that runs as its owner started it is
- * none of ours yet, and goes on.
- */
+/** A VMI that no engine ever attached to is still paused, so KubeVirt must recreate it. An unmanaged VMI keeps running. */
 function planUnstarted(
   machine: VirtualMachine,
   view: PairView,
   { own: { vmi }, guest }: { readonly own: PairSide; readonly guest: string },
 ): DeletionStep {
-  const says = "what was made so far is deleted";
+  const says = "deleting the objects created so far";
   const rest = planNoRestart(machine);
   if (rest !== undefined) {
     return { tag: "remove", actions: [rest], says };
@@ -302,7 +299,7 @@ function planUnstarted(
 
 const DELETED = "the ProtectedVM is being deleted";
 
-/** Only in the version that the plan was made from: the guest may have changed sides since. */
+/** Deletes only the observed resourceVersion, because the roles may have changed since. */
 export function deletePair({ pair: { metadata } }: PairView, why = DELETED): Action {
   return {
     tag: "deleteObject",
@@ -314,7 +311,7 @@ export function deletePair({ pair: { metadata } }: PairView, why = DELETED): Act
   };
 }
 
-/** The VirtualMachine is given back at once: a standby's QEMU that never ran may take half a minute to end. */
+/** Restores the VirtualMachine immediately, because a standby's QEMU that never ran may take half a minute to exit. */
 export function planRemovalAndReturn(observed: Observed, guest: string): Removal {
   // A copied or half-restored ProtectedVM must not release the VirtualMachine of another guest, which would boot stale disks.
   const isAdopted = (readAdoptingGuest(observed.virtualMachine) ?? guest) === guest;
@@ -332,24 +329,24 @@ function planRemoval(observed: Observed, guest: string): Removal {
     { tag: "deleteRecord", guest, quorums: listOwnQuorums(observed) },
     { tag: "removeFinalizer" },
   ];
-  return planClearance(observed) ?? { tag: "remove", actions: rest, says: "the last traces are removed" };
+  return planClearance(observed) ?? { tag: "remove", actions: rest, says: "removing the remaining objects" };
 }
 
-/** Instances and volumes that were made for the guest go, one after the other; undefined when none is left. */
+/** Deletes the guest's VMIs and volumes one at a time. Returns undefined when none are left. */
 export function planClearance(observed: Observed, why = DELETED): Removal | undefined {
   const own = observed.protectedVm.spec.virtualMachineRef?.name;
   const instances = observed.vmis.filter((vmi) => !isOwn(vmi, observed, own));
   const [instance] = instances.filter((vmi) => !isGoing(vmi));
   if (instance !== undefined) {
-    return remove(deleteInstance(instance, why), `instance ${instance.metadata.name} is deleted`);
+    return remove(deleteInstance(instance, why), `deleting VMI ${instance.metadata.name}`);
   }
-  // Objects on a node that is away are deleted when the node comes back or is removed.
+  // Objects on a node that is down are deleted when the node comes back or is removed.
   const awaited = instances.find((vmi) => !isAway(vmi, observed));
   if (awaited !== undefined) {
-    return { tag: "remove", actions: [], says: `waiting for the end of instance ${awaited.metadata.name}` };
+    return { tag: "remove", actions: [], says: `waiting for VMI ${awaited.metadata.name} to terminate` };
   }
   const [volume] = listOwnedVolumes(observed).filter((object) => !isGoing(object));
-  return volume === undefined ? undefined : remove(deleteVolume(volume), `volume ${volume.metadata.name} is deleted`);
+  return volume === undefined ? undefined : remove(deleteVolume(volume), `deleting volume ${volume.metadata.name}`);
 }
 
 const remove = (action: Action, says: string): Removal => ({ tag: "remove", actions: [action], says });

@@ -1,11 +1,10 @@
 /**
- * A volume that was bound to another node after its guest was placed: no scheduler will bring the two together. KubeVirt can start
- * a VirtualMachine in the moment in which it is adopted, by what it read of it before, and there is nothing to wait for that says
- * that it will not any more.
+ * Recovery from a volume that was bound to another node after placement, which leaves the VMI unschedulable. KubeVirt
+ * can start a VirtualMachine from a stale read just as it is adopted, and nothing signals when that race is over.
  *
- * Where that happens to a guest that has not run yet the pair is given up, and made anew where the volume is:
+ * If the guest has never run, its pair is torn down and recreated on the volume's node:
  *
- *   pair --reserved again--> its own instance goes --> the pair goes --> what was made for the other side goes --> creation.ts
+ *   pair --reserved again--> own VMI deleted --> pair deleted --> the other side's objects deleted --> creation.ts
  */
 import { isReserved, planReservationAgain } from "./adoption.ts";
 import { isGoing } from "../objects/cluster-objects.ts";
@@ -24,15 +23,15 @@ function findMisplacedVolume({ observed, source }: Subject, { isOrigin, state, v
   return state.node === undefined ? undefined : findUnreachable(observed, claims, state.node);
 }
 
-/** What to tell about a guest that has run already, and therefore cannot be placed anew. */
+/** Describes the problem for a guest that has already run and so cannot be placed again. */
 export function sayMisplacedVolume(subject: Subject, side: PairSide): string | undefined {
   const why = findMisplacedVolume(subject, side);
   return why === undefined
     ? undefined
-    : `${why}, and the guest is to start on ${side.node}: bring it there, or delete the ProtectedVM and apply it again`;
+    : `${why}, but the VM must start on ${side.node}: move the volume there, or delete the ProtectedVM and apply it again`;
 }
 
-/** Undefined if nothing has to be given up. */
+/** Returns undefined if no teardown is needed. */
 export function planGivingUp(subject: Subject, view: PairView): Step | undefined {
   const own = view.sides.find(({ isVirtualMachine }) => isVirtualMachine);
   const why = own === undefined ? undefined : findMisplacedVolume(subject, own);
@@ -40,7 +39,7 @@ export function planGivingUp(subject: Subject, view: PairView): Step | undefined
     return undefined;
   }
   const { vmi } = own;
-  const waitsFor = `another place for the guest: ${why}`;
+  const waitsFor = `a new placement of the VM: ${why}`;
   const reserving = planReservationAgain(subject.observed, subject.source);
   if (reserving !== undefined) {
     return { actions: [reserving], waitsFor };
@@ -54,7 +53,7 @@ export function planGivingUp(subject: Subject, view: PairView): Step | undefined
 const hasNeverRun = (view: PairView, own: PairSide): boolean =>
   (view.isNew || isUnstarted(view, own)) && view.term <= 1 && readNotedTerm(view.notes) === 0;
 
-/** Removes what is left of a pair that was given up. Only while the VirtualMachine is reserved is it certain that nobody uses it. */
+/** Removes the leftovers of a teardown. They are known to be unused only while the VirtualMachine is reserved. */
 export function planRemains({ observed, source }: Subject): Step | undefined {
   const clearance = isReserved(source) ? planClearance(observed, "it was placed elsewhere") : undefined;
   return clearance && { actions: clearance.actions, waitsFor: clearance.says };

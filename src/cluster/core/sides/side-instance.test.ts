@@ -1,4 +1,4 @@
-/** What is said while an agent does not take up an instance that runs. test/scenario has the rest of a side's life. */
+/** Messages for a running VMI that no agent attaches to. test/scenario covers the rest of a side's lifecycle. */
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { encodeOwnSidecar, HOOK_ANNOTATION } from "../objects/hook-sidecars.ts";

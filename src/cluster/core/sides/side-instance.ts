@@ -1,11 +1,10 @@
 /**
- * The VirtualMachineInstance of one side. Its agent says what shape of QEMU it waits for (wantedShape in its report), and the
- * operator makes that; before there is a report the first side gets a primary and the other a standby. An instance that ended,
- * or has the wrong shape, is deleted first: its name is needed again.
+ * VMI lifecycle of one side. The agent requests a QEMU shape (wantedShape in its report) and the operator creates it.
+ * Before any report, the first side gets a primary and the other a standby. A VMI that has terminated or has the wrong
+ * shape is deleted first, because its name is reused.
  *
- * Never because of an agent's silence: an agent that has what it needs, or that is away, asks for nothing. One need is known without
- * it: an agent that is replaced has handed its guests over, and their QEMUs there have ended. A new one takes longer to start than an
- * agent, so it is made meanwhile.
+ * Without a request nothing is done, with one exception. An agent that is being replaced has handed its guests over,
+ * and their QEMUs have exited. A new QEMU takes longer to start than an agent, so it is created in the meantime.
  */
 import { vmiAnnotations, type VmiShape } from "../../../api/vmi-contract.ts";
 import { planAdoptedInstance } from "./adoption.ts";
@@ -45,15 +44,15 @@ function planInstance(subject: Subject, view: PairView, side: PairSide): SidePla
   }
   const name = `VirtualMachineInstance ${side.vmiName.namespace}/${side.vmiName.name}`;
   if (isGoing(vmi)) {
-    return { actions: [], waitsFor: `the end of ${name}` };
+    return { actions: [], waitsFor: `the deletion of ${name}` };
   }
   const failure = findStartFailure(subject.observed.launchers, vmi);
   const why = findReasonToDelete(view, side, { vmi, wanted });
   if (why !== undefined && isFinal(vmi) && isRecent(subject.observed, failure)) {
-    return { actions: [], waitsFor: `${name}, which could not start and is made anew soon: ${failure.message}` };
+    return { actions: [], waitsFor: `${name}, which could not start and will be recreated: ${failure.message}` };
   }
   if (why !== undefined) {
-    return { actions: [deleteInstance(vmi, why)], waitsFor: `the end of ${name}: ${why}` };
+    return { actions: [deleteInstance(vmi, why)], waitsFor: `the deletion of ${name}: ${why}` };
   }
   const settled = side.isVirtualMachine ? planAdoptedInstance(subject, view, { side, shape: undefined }).actions : [];
   return {
@@ -63,13 +62,13 @@ function planInstance(subject: Subject, view: PairView, side: PairSide): SidePla
   };
 }
 
-/** The pause lets people read why an instance failed, and keeps instances from being made and lost in a tight loop. */
+/** This backoff lets users see why a VMI failed, and prevents a tight crash loop. */
 const RETRY_MS = 30_000;
 
 const isRecent = ({ nowMs }: Observed, failure: StartFailure | undefined): failure is StartFailure =>
   failure?.gaveUpAtMs !== undefined && elapsedSince(failure.gaveUpAtMs, nowMs) < RETRY_MS;
 
-/** The image of another hook sidecar, which may take out of the domain what Twinrun's hook puts in. */
+/** Finds the image of another hook sidecar, which might undo Twinrun's domain edit. */
 function findRivalHook({ observed, source }: Subject): string | undefined {
   const [rival] = listOtherSidecars(source.annotations, observed.settings.hookImage);
   return rival === undefined ? undefined : (readText(rival, "image") ?? "KubeVirt's own");
@@ -78,7 +77,7 @@ function findRivalHook({ observed, source }: Subject): string | undefined {
 const storageUnusable = (message: string | undefined): Trouble | undefined =>
   message === undefined ? undefined : { reason: "StorageUnusable", message };
 
-/** The shape of which there has to be an instance; undefined when the side needs none, or has what it needs. */
+/** Returns the shape of the VMI that the side needs, or undefined if it needs no new one. */
 function decideShape(view: PairView, side: PairSide): VmiShape | undefined {
   const { pair, isNew, hasEnded } = view;
   if (side.report?.wantedShape !== undefined || hasEnded) {
@@ -90,7 +89,7 @@ function decideShape(view: PairView, side: PairSide): VmiShape | undefined {
   return hasLostAgent(view, side) && (side.vmi === undefined || isFinal(side.vmi)) ? "standby" : undefined;
 }
 
-/** Only its agent is away, and the guest runs at the other side, protected as soon as it has a standby here. */
+/** True if only this side's agent is unavailable, and the guest runs on the other side. */
 const hasLostAgent = (view: PairView, side: PairSide): boolean =>
   side.state.lacksAgent && runsElsewhere(view, side) && view.primary?.report?.role === "primary";
 
@@ -103,19 +102,19 @@ function findReasonToDelete(view: PairView, side: PairSide, { vmi, wanted }: Pre
     return unwanted;
   }
   if (isFinal(vmi)) {
-    return `it has ${vmi.status?.phase === "Failed" ? "failed" : "ended"} and the guest needs another`;
+    return `it has ${vmi.status?.phase === "Failed" ? "failed" : "stopped"} and must be replaced`;
   }
   const startedAs = readShape(vmi);
   const isOther = startedAs !== wanted && isReportNewer(side, vmi);
-  return isOther ? `it was started as ${startedAs}, and the guest needs a ${wanted}` : undefined;
+  return isOther ? `it was started as ${startedAs}, but the VM needs a ${wanted}` : undefined;
 }
 
 const readShape = ({ metadata }: Vmi): string => metadata.annotations?.[vmiAnnotations.startedAs] ?? "something else";
 
-/** Why there should be no instance on this node for now. */
+/** Returns the reason why this node should have no VMI for now. */
 function findReasonAgainst(view: PairView, side: PairSide): string | undefined {
   if (side.isEvacuated && runsElsewhere(view, side) && mayLoseStandby(view)) {
-    return `${side.node} is drained`;
+    return `${side.node} is being drained`;
   }
   const isolation = findIsolation(view.faults, side.node);
   return isolation !== undefined && isGoneOnWithout(view, side)
@@ -123,17 +122,17 @@ function findReasonAgainst(view: PairView, side: PairSide): string | undefined {
     : undefined;
 }
 
-/** Whether the guest could lose its standby now: it goes on as soon as the quorum has agreed. */
+/** True if the standby can be removed now. The guest resumes as soon as the quorum agrees. */
 export const mayLoseStandby = (view: PairView): boolean =>
   !isUnderWay(view) && (!view.isInSync || findLack(view.primary?.report) === undefined);
 
-/** The quorum has let the other side go on alone: nobody could take over here. */
+/** True once the quorum lets the other side run alone, so that this side cannot take over. */
 const isGoneOnWithout = (view: PairView, side: PairSide): boolean =>
   runsElsewhere(view, side) && view.primary?.report?.state === "alone";
 
 const runsElsewhere = ({ primary }: PairView, side: PairSide): boolean => primary !== undefined && primary !== side;
 
-/** An agent that has not seen this instance yet cannot mean it. */
+/** A report from before the VMI was created cannot refer to it. */
 function isReportNewer({ report }: PairSide, { metadata }: Vmi): boolean {
   const isPrimary = report?.role === "primary";
   return (
@@ -151,7 +150,7 @@ function sayProgress(vmi: Vmi, name: string, { wanted, failure, rival }: Progres
   const phase = vmi.status?.phase ?? "Pending";
   const unsynchronized = findProblem(vmi, "Synchronized");
   if (phase === "Running" && unsynchronized === undefined) {
-    return wanted === undefined ? undefined : `the agent to take up ${name}${sayRival(rival)}`;
+    return wanted === undefined ? undefined : `the agent to attach to ${name}${sayRival(rival)}`;
   }
   const problem = unsynchronized ?? failure?.message ?? findProblem(vmi, "PodScheduled");
   return problem === undefined ? `${name}, which is ${phase}` : `${name}: ${problem}`;
@@ -160,7 +159,7 @@ function sayProgress(vmi: Vmi, name: string, { wanted, failure, rival }: Progres
 const sayRival = (rival: string | undefined): string =>
   rival === undefined
     ? ""
-    : `; if it does not, hook sidecar ${rival} takes Twinrun's part out of the guest's domain, and has to be removed`;
+    : `; if it does not, hook sidecar ${rival} drops Twinrun's changes to the domain XML and must be removed`;
 
 function findProblem(vmi: Vmi, type: VmiCondition["type"]): string | undefined {
   const condition = findCondition(vmi, type);
@@ -223,7 +222,7 @@ function findReasonNotToBoot(subject: Subject, view: PairView, side: PairSide): 
 
 function findReasonForNone(subject: Subject, view: PairView, side: PairSide): SidePlan | undefined {
   if (findIsolation(view.faults, side.node) !== undefined) {
-    return nothing; // The condition Stalled says why.
+    return nothing; // The Stalled condition gives the reason.
   }
   const hold = findAdmissionHold(subject.observed, view);
   if (hold !== undefined) {
@@ -232,13 +231,13 @@ function findReasonForNone(subject: Subject, view: PairView, side: PairSide): Si
       : { actions: [], trouble: { reason: "NodesMissing", message: hold.message } };
   }
   return isLeftAlone(subject, view)
-    ? { actions: [], waitsFor: "a person to set failover.reprotect to Automatic, for a side was lost" }
+    ? { actions: [], waitsFor: "failover.reprotect to be set to Automatic, because a replica was lost" }
     : undefined;
 }
 
 /**
- * With reprotect Manual a lost side is not replaced. A side that changed its place as planned is no lost side. Who deletes the
- * ProtectedVM has decided: the guest can only move back to a side that is there.
+ * With reprotect Manual, a lost side is not replaced. A switchover does not count as a loss. Deleting the ProtectedVM
+ * overrides this, because the guest needs a side to move back to.
  */
 function isLeftAlone({ observed }: Subject, { notes, primary, term }: PairView): boolean {
   const takeover = primary?.report?.lastTakeover;

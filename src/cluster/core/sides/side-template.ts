@@ -1,4 +1,4 @@
-/** What the instance of a side is made of: the recipe of the guest, and what differs on this side. */
+/** Inputs for a side's VMI: the guest's shared template and the per-side settings. */
 import { type StalledReason } from "../../../api/conditions.ts";
 import { type VmiShape } from "../../../api/vmi-contract.ts";
 import { type Subject } from "../pair/pair-spec.ts";
@@ -6,12 +6,12 @@ import { type PairView, type PairSide } from "../guest/pair-view.ts";
 import { type Action } from "../guest/plan-types.ts";
 import { type TwinTemplate, type TwinSide } from "../guest/twin-template.ts";
 
-/** A reason for which a person has to act. */
+/** A problem that needs user action. */
 export type Trouble = { readonly reason: StalledReason; readonly message: string };
 
 export type SidePlan = {
   readonly actions: readonly Action[];
-  /** What the operator waits for, in words for people. */
+  /** Human-readable description of what the operator is waiting for. */
   readonly waitsFor?: string | undefined;
   readonly trouble?: Trouble | undefined;
 };

@@ -1,16 +1,16 @@
-/** Why an instance does not start, as the kubelet says it of the instance's pod. KubeVirt repeats only failed downloads of images. */
+/** VMI start failures, read from the launcher pod's status. KubeVirt itself reports only image pull errors. */
 import { CREATED_BY_LABEL } from "../../../api/vmi-contract.ts";
 import { type ContainerStatus, type LauncherPod, type Vmi } from "../objects/cluster-objects.ts";
 
 export type StartFailure = {
   readonly message: string;
-  /** When the container ended that never worked; undefined if the kubelet still tries, or if QEMU may have run. */
+  /** Exit time of a container that failed to start. Undefined if the kubelet is retrying or QEMU may have run. */
   readonly gaveUpAtMs: number | undefined;
 };
 
 /** The reasons for which every container waits at first. */
 const USUAL_REASONS = ["PodInitializing", "ContainerCreating"];
-/** The container's program never ran. */
+/** The container's process never ran. */
 const START_REASONS = ["StartError", "ContainerCannotRun"];
 /** The kubelet has rejected the pod. */
 const REJECTION = /^(OutOf.+|UnexpectedAdmissionError|TopologyAffinityError|SMTAlignmentError|NodeAffinity)$/;
@@ -62,7 +62,7 @@ function readEnd(
 ): StartFailure {
   const hasNeverWorked = isInit || START_REASONS.includes(reason);
   return {
-    message: sayContainer(name, reason, message ?? `it ended with status ${exitCode}`),
+    message: sayContainer(name, reason, message ?? `it exited with status ${exitCode}`),
     gaveUpAtMs: hasNeverWorked ? Date.parse(finishedAt ?? "") || 0 : undefined,
   };
 }

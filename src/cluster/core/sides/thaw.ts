@@ -1,18 +1,19 @@
 /**
- * File systems that were frozen when the guest was taken over.
+ * Thawing of file systems that were frozen during a takeover.
  *
- * Backup tools freeze a guest through the instance that runs it and have it thawed there, and KubeVirt thaws it there when they
- * forget. Where that instance is gone the guest goes on frozen on its other side, and nobody would ever thaw it. What is frozen soon
- * after a takeover was so before; a later freeze is left to the tool that asked for it.
+ * Backup tools freeze and thaw a guest through its VMI, and KubeVirt thaws it there after a timeout. If that VMI is
+ * lost, the guest resumes frozen on the other side and nothing would thaw it. A freeze seen soon after a takeover is
+ * assumed to predate it; a later one is left to the tool that requested it.
  *
- * The time counts from when an operator first saw the takeover: the node that failed may have had the operator or the API server.
+ * The window starts when an operator first saw the takeover, because the failed node may have hosted the operator or
+ * the API server.
  */
 import { type PairView } from "../guest/pair-view.ts";
 import { type Action, type PlannedEvent } from "../guest/plan-types.ts";
 import { planTakeoverNote } from "../guest/takeover-note.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
-/** KubeVirt asks the agent in the guest every few seconds, and may reach the API server later than the operator does. */
+/** KubeVirt polls the guest agent every few seconds, and may reach the API server later than the operator does. */
 const THAW_WITHIN_MS = 120_000;
 
 export type Thaw = { readonly actions: readonly Action[]; readonly events: readonly PlannedEvent[] };
@@ -22,7 +23,7 @@ export function planThaw(view: PairView, nowMs: number): Thaw {
   if (primary?.vmi?.status?.fsFreezeStatus !== "frozen" || !isJustTakenOver(view, nowMs)) {
     return { actions: [], events: [] };
   }
-  const message = `its file systems were frozen when it was taken over by ${primary.node}, and nobody would thaw them there`;
+  const message = `its file systems were frozen when it failed over to ${primary.node}, so they are being thawed`;
   return {
     actions: [{ tag: "thawInstance", name: primary.vmiName }],
     events: [{ type: "Normal", reason: "Thawed", message }],

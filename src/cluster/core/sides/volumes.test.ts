@@ -5,7 +5,7 @@ import { planVolumes } from "./volumes.ts";
 
 type Input = Parameters<typeof planVolumes>;
 
-/** The second side of a guest whose one volume is there on the first, as a claim with this spec. */
+/** Plans the second side of a guest whose only volume is a claim with this spec. */
 function planReceiver(
   spec: Json,
   hasDataVolumes: boolean,

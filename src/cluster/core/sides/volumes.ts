@@ -1,7 +1,7 @@
 /**
- * The volumes of a side. The origin has those the guest is started from: made by the dataVolumeTemplates, or there already. The
- * other side receives a copy of everything that was ever written, so it gets empty ones, as large as the originals.
- * A CD or a read-only disk is not copied, so that side fetches it if it can (cluster/core/objects/fetched-disks.ts).
+ * Volume planning for a side. The origin has the guest's initial volumes, pre-existing or created from
+ * dataVolumeTemplates. The other side gets empty volumes of the same size, which the initial sync fills. CD-ROMs and
+ * read-only disks are not replicated, so that side imports them if it can (cluster/core/objects/fetched-disks.ts).
  */
 import { type ProtectedVmSpec } from "../../../api/protected-vm.ts";
 import { GUEST_LABEL, vmiAnnotations } from "../../../api/vmi-contract.ts";
@@ -26,9 +26,9 @@ import { isCreatedFor } from "../objects/vm-identity.ts";
 export type SideVolume = {
   readonly volume: string;
   readonly claim: ObjectName;
-  /** The operator makes it, and takes it away again. */
+  /** True if the operator creates and deletes the volume. */
   readonly isOurs: boolean;
-  /** How the volume is filled; undefined if it exists already, or receives a copy. */
+  /** The DataVolume template. Undefined for a pre-existing or replicated volume. */
   readonly template: Json | undefined;
   /** The source of its DataVolume, if it receives no copy and is not on the origin. */
   readonly fetchedFrom?: Json | undefined;
@@ -36,9 +36,9 @@ export type SideVolume = {
 
 export type VolumePlan = {
   readonly actions: readonly Action[];
-  /** What has to exist before the instance can be made. */
+  /** A prerequisite for creating the VMI. */
   readonly waitsFor: string | undefined;
-  /** What a person has to do first. */
+  /** A problem that needs user action. */
   readonly trouble: string | undefined;
   /** The source of each volume in the instance's spec, by the name of the volume. */
   readonly sources: ReadonlyMap<string, Json>;
@@ -54,7 +54,7 @@ export function listSideVolumes(source: GuestSource, side: PairSide, namespace: 
     if (!side.isOrigin) {
       return { volume: name, claim: own, isOurs: true, template: undefined, fetchedFrom: fetched.get(name) };
     }
-    // The DataVolumes of a VirtualMachine are made by KubeVirt, under the names in its templates.
+    // The DataVolumes of a VirtualMachine are created by KubeVirt, under the names in its templates.
     return template === undefined || source.virtualMachine !== undefined
       ? { volume: name, claim: { namespace, name: given }, isOurs: false, template: undefined }
       : { volume: name, claim: own, isOurs: true, template };
@@ -66,7 +66,7 @@ export type VolumeInput = {
   readonly identity: GuestIdentity;
   readonly side: PairSide;
   readonly peer: PairSide;
-  /** Names of claims that are made empty, because they could not be fetched. */
+  /** Names of claims that are created empty, because they could not be fetched. */
   readonly unfetched?: readonly string[] | undefined;
 };
 
@@ -112,39 +112,39 @@ function planVolume(observed: Observed, input: VolumeInput, { volume, original }
 function checkPresent({ metadata, status }: DataVolume | Claim): Pick<VolumePart, "trouble"> {
   const phase = status?.phase;
   return phase === "Failed" || phase === "Lost"
-    ? { trouble: `volume ${metadata.namespace ?? ""}/${metadata.name} is ${phase}; look at its events, then delete it` }
+    ? { trouble: `volume ${metadata.namespace ?? ""}/${metadata.name} is ${phase}; check its events, then delete it` }
     : {};
 }
 
-/** An instance that is made while its volume is being deleted would wait for that volume for ever. */
+/** A VMI that is created while its volume is being deleted would wait for that volume forever. */
 function checkOwn(observed: Observed, present: DataVolume | Claim, input: VolumeInput): Partial<VolumePart> {
   const isEnding = isGoing(present) || (observed.hasDataVolumes && isLeftOfFetch(present, input));
   return {
-    ...(isEnding ? { waitsFor: `the end of volume ${present.metadata.name}` } : {}),
+    ...(isEnding ? { waitsFor: `the deletion of volume ${present.metadata.name}` } : {}),
     ...checkOwner(present, input),
   };
 }
 
-/** The claim of a DataVolume that was given up looks sound until the garbage collector gets to it. */
+/** The claim of an abandoned DataVolume looks healthy until it is garbage-collected. */
 const isLeftOfFetch = ({ kind, metadata }: DataVolume | Claim, { unfetched = [] }: VolumeInput): boolean =>
   kind !== "DataVolume" && unfetched.includes(metadata.name);
 
-/** Names are made from what tenants choose, and two VMs may get the same mark. */
+/** Names derive from tenant input, and two VMs may get the same suffix. */
 function checkOwner({ metadata }: DataVolume | Claim, { identity }: VolumeInput): Pick<VolumePart, "trouble"> {
   const guest = metadata.labels?.[GUEST_LABEL] ?? identity.guest;
   return guest === identity.guest
     ? {}
     : {
-        trouble: `volume ${metadata.namespace ?? ""}/${metadata.name} is another guest's; give this one's volume another name`,
+        trouble: `volume ${metadata.namespace ?? ""}/${metadata.name} belongs to another VM; rename this VM's volume`,
       };
 }
 
-/** KubeVirt makes the DataVolumes of a VirtualMachine when that is started. */
+/** KubeVirt creates the DataVolumes of a VirtualMachine when that is started. */
 function missingOriginal({ source }: VolumeInput, { namespace, name }: ObjectName): Pick<VolumePart, "trouble"> {
   const isMade = source.dataVolumeTemplates.some((each) => readText(each, "metadata", "name") === name);
   return isMade
     ? {}
-    : { trouble: `there is no PersistentVolumeClaim ${namespace}/${name}, which the guest's spec names` };
+    : { trouble: `there is no PersistentVolumeClaim ${namespace}/${name}, which the VM's spec references` };
 }
 
 function planMissing(observed: Observed, input: VolumeInput, { volume, original }: OneVolume): Partial<VolumePart> {
@@ -153,13 +153,13 @@ function planMissing(observed: Observed, input: VolumeInput, { volume, original 
   if (volume.template !== undefined) {
     return observed.hasDataVolumes
       ? { action: { tag: "createObject", object: encodeFilled(volume, storage, identity) } }
-      : { trouble: "the guest has dataVolumeTemplates, but the cluster has no DataVolumes; install CDI" };
+      : { trouble: "the VM has dataVolumeTemplates, but the cluster has no DataVolumes; install CDI" };
   }
   const claim = original === undefined ? undefined : observed.findClaim(original.claim);
   const size = claim === undefined ? undefined : readSize(claim, storage.sizePolicy);
   if (claim === undefined || size === undefined) {
     return {
-      waitsFor: `the size of ${original?.claim.name ?? volume.volume}, which volume ${volume.claim.name} is to have`,
+      waitsFor: `the size of ${original?.claim.name ?? volume.volume}, which volume ${volume.claim.name} must match`,
     };
   }
   const receiver = { volume, storage, size, like: claim };
@@ -262,8 +262,8 @@ function encodeClaim(receiver: Receiver, identity: GuestIdentity): ClusterObject
 }
 
 /**
- * Volumes of sides that are gone. Only ours: what was there before is never deleted. Their names say whose they are. The guest's
- * template does not: somebody may have changed it since, and the guest still runs from what it named before.
+ * Deletes the operator's volumes of former sides, never pre-existing ones. They are matched by name, because the
+ * template may have changed while the guest still uses its earlier volumes.
  */
 export function planVolumeGarbage(observed: Observed, sides: readonly PairSide[]): readonly Action[] {
   const isKept = ({ metadata: { namespace, name } }: ClusterObject): boolean =>
@@ -273,7 +273,7 @@ export function planVolumeGarbage(observed: Observed, sides: readonly PairSide[]
     .map((object) => deleteVolume(object));
 }
 
-/** Whether the name and the namespace are those of a side's volume. */
+/** True if the name and the namespace are those of a side's volume. */
 export const isReplicaVolume = ({ protectedVm, settings }: Observed, { metadata }: ClusterObject): boolean =>
   [protectedVm.metadata.namespace, settings.guestsNamespace].includes(metadata.namespace) &&
   readSideMark(metadata.name) !== undefined;
@@ -291,7 +291,7 @@ export function listOwnedVolumes(observed: Observed): readonly (DataVolume | Cla
   });
 }
 
-export function deleteVolume({ kind, metadata }: ClusterObject, why = "no side of the guest uses it any more"): Action {
+export function deleteVolume({ kind, metadata }: ClusterObject, why = "no replica uses it any more"): Action {
   return {
     tag: "deleteObject",
     kind: kind === "DataVolume" ? "DataVolume" : "PersistentVolumeClaim",
