@@ -44,7 +44,7 @@ describe("memory", () => {
 describe("network cards", () => {
   const nic = "<interface type='ethernet'><driver name='vhost' queues='4'/><link state='up'/></interface>";
 
-  // KubeVirt sets the link's state by the VirtualMachineInstance whenever it finds another one.
+  // KubeVirt reconciles the link state with the VMI whenever they differ.
   test("vhost is off, queues and the link's state stay, on either side", () => {
     const edited = "<interface type='ethernet'><driver name='qemu' queues='4'/><link state='up'/></interface>";
     expect(edit(domain("", nic))).toContain(edited);
@@ -80,7 +80,7 @@ describe("sleep", () => {
     ["", `<pm>${off("suspend-to-mem")}${off("suspend-to-disk")}</pm>`],
     ["<pm/>", `<pm>${off("suspend-to-mem")}${off("suspend-to-disk")}</pm>`],
     ["<pm><suspend-to-mem enabled='yes'/></pm>", `<pm><suspend-to-mem enabled='yes'/>${off("suspend-to-disk")}</pm>`],
-  ])("[sleep-disabled] %s: both kinds are off where nobody has decided", (given, expected) => {
+  ])("[sleep-disabled] %s: both kinds are off unless configured", (given, expected) => {
     const edited = edit(pc(given));
     expect(edited).toContain(expected);
     expect(edit(edited)).toBe(edited);
@@ -115,7 +115,7 @@ describe("command line", () => {
     expect(edit(domain(""), standby)).toContain(incoming);
   });
 
-  test("what others gave QEMU stays, their preloaded libraries behind ours", () => {
+  test("other hooks' QEMU settings are preserved, with their preloaded libraries after the shim", () => {
     const arg = `<qemu:arg value="-fw_cfg"/>`;
     const given = `<qemu:commandline>${arg}<qemu:env name='LD_PRELOAD' value='/a.so /b.so'/></qemu:commandline>`;
     const edited = edit(domain(given));
@@ -184,7 +184,7 @@ describe("refusals", () => {
     expect(() => edit(xml)).toThrow(failureWith("DomainNotProtectable", says));
   });
 
-  test("everything that is in the way is told at once", () => {
+  test("all blockers are reported at once", () => {
     const xml = domain("<launchSecurity/>", "<vsock/><hostdev/>");
     expect(() => edit(xml)).toThrow(/launchSecurity.* · vsock.* · hostdev/);
     expect(() => edit(xml)).toThrow(DomainFailure);
@@ -195,13 +195,13 @@ describe("refusals", () => {
     expect(() => edit(domain("", readonly))).not.toThrow();
   });
 
-  test("images that KubeVirt made in the pod are made raw later", () => {
+  test("pod-local images are accepted, because they are converted to raw later", () => {
     const empty = disk("", "<driver type='qcow2'/><source file='/var/run/libvirt/empty-disks/data.qcow2'/>");
     const container = overlay("/var/run/kubevirt/container-disks/disk_0.img");
     expect(() => edit(domain("", container + empty))).not.toThrow();
   });
 
-  test("another document is no domain", () => {
+  test("a document that is not a domain is refused", () => {
     expect(() => edit("<network/>")).toThrow(failureWith("NoDomain", "<network>"));
   });
 });

@@ -1,27 +1,25 @@
 /**
- * The edit of a libvirt domain that makes its guest one that can be protected; pure, and the same twice as once (KubeVirt
- * calls the hook again for a retry, on a domain that carries the edit already; QEMU dies of an id that is given twice).
+ * Libvirt domain edit that prepares a guest for protection. It is pure and idempotent: on a retry KubeVirt calls the
+ * hook with the edited domain, and QEMU fails on a duplicate ID.
  *
- * What is set, and for whom it is needed:
- *
- *   memoryBacking source memfd, access shared    guest memory that the engine can open and whose dirty pages it can track
- *   memAccess shared on every NUMA cell          a cell's own setting would win over the one above
- *   memballoon freePageReporting off             no tracker sees a page go, so the shim would have to keep each
- *   interface driver qemu                        vhost would write memory, and send, past the shim; queues stay
- *   disk driver error_policy stop                an error stops the guest, which goes on where its disk works
- *   pm suspend-to-mem, suspend-to-disk off       a desktop that sleeps when idle is a server nobody reaches; what somebody set stays
+ *   memoryBacking source memfd, access shared    lets the engine map guest memory and track dirty pages
+ *   memAccess shared on every NUMA cell          a cell's setting would override the one above
+ *   memballoon freePageReporting off             no tracker sees discarded pages, so the shim would have to retain them
+ *   interface driver qemu                        vhost would bypass the shim for writes and packets; queues are unchanged
+ *   disk driver error_policy stop                an I/O error pauses the guest, which resumes on the healthy side
+ *   pm suspend-to-mem, suspend-to-disk off       a guest that sleeps when idle is unreachable; explicit settings are preserved
  *   clock timer tsc frequency                    that of the running VM: QEMU rejects a state with another one
  *   -chardev, -mon twinrun                       a second monitor, for the engine
  *   -global migration.send-configuration=off     the saved device state has no such section; both sides must agree
  *   -incoming defer, standby only                QEMU waits for the device state of a takeover
  *   emulator, TWINRUN_QEMU_DIRECTORY             start-qemu.sh, without which KubeVirt's QEMU ignores LD_PRELOAD
- *   LD_PRELOAD, TWINRUN_SHIM, TWINRUN_OUTPUT     the shim, with the output held until an engine says otherwise
- *   TWINRUN_GUEST, TWINRUN_NODE                  how the agent finds this QEMU
+ *   LD_PRELOAD, TWINRUN_SHIM, TWINRUN_OUTPUT     the shim, which buffers output until an engine releases it
+ *   TWINRUN_GUEST, TWINRUN_NODE                  identify this QEMU to the agent
  *
- * A guest that was started without the hook keeps the machine that it runs as (machine-edit.ts), and with it free page reporting:
- * its driver has agreed on that feature with the balloon. The shim then keeps the pages that are reported.
+ * A guest that was started without the hook keeps its running machine (machine-edit.ts), including free page reporting,
+ * which its balloon driver has negotiated. The shim then retains the reported pages.
  *
- * TWINRUN_RUN_DIRECTORY is left out on purpose: by it a local launcher knows the QEMUs that it may kill.
+ * TWINRUN_RUN_DIRECTORY is omitted on purpose: it marks the QEMUs that a local launcher may kill.
  */
 import { QMP_PATH_IN_POD, qemuEnvironment } from "../../api/vmi-contract.ts";
 import { Failure } from "../../lib/failure.ts";
@@ -52,7 +50,7 @@ export type DomainFailureDetail =
 export class DomainFailure extends Failure<DomainFailureDetail> {}
 
 const QEMU_NAMESPACE = "http://libvirt.org/schemas/domain/qemu/1.0";
-/** The programs that start-qemu.sh stands for. */
+/** The executables that start-qemu.sh wraps. */
 const STOCK_EMULATOR = /^\/usr\/(libexec\/qemu-kvm|bin\/qemu-system-\w+)$/;
 /** Not the hook's own directory: with KubeVirt's feature gate Root, QEMU's user cannot write there. */
 const QEMU_COPY_DIRECTORY = "/var/run/kubevirt-private/twinrun-qemu";
@@ -245,7 +243,7 @@ class CommandLine {
     this.#prefix = this.#element === undefined ? "qemu:" : prefixOf(this.#element.name);
   }
 
-  /** `isSame` finds the value to be replaced, where it is not the same one. */
+  /** `isSame` matches an existing value to replace. The default is equality. */
   setArgument(flag: string, value: string, isSame = (present: string): boolean => present === value): void {
     const args = listChildren(this.#element, `${this.#prefix}arg`);
     const found = args.find((arg, index) => {

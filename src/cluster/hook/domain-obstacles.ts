@@ -1,8 +1,8 @@
 /**
- * What of a libvirt domain cannot be protected. The engine looks again at the QEMU that runs (src/platform/qemu/machine.ts uses the
- * same codes); here it is said before the guest has booted, and all at once.
+ * Validation of a libvirt domain for protection. It reports all blockers at once, before the guest boots. The engine
+ * checks the running QEMU again (src/platform/qemu/machine.ts uses the same codes).
  *
- * Multiqueue network cards are no obstacle: the shim holds what every queue sends.
+ * Multiqueue NICs are supported: the shim buffers the output of every queue.
  */
 import { findChild, listChildren, readAttribute, type XmlElement } from "../../lib/xml-document.ts";
 
@@ -16,11 +16,11 @@ export type DomainObstacle = {
     | "OutputCannotBeHeld"
     | "MemoryHotplug"
     | "MemoryEncrypted";
-  /** What the obstacle is and what to do, for people. */
+  /** Human-readable cause and remedy. */
   readonly message: string;
 };
 
-/** Where KubeVirt keeps the images of emptyDisks, and the read-only ones underneath containerDisks. */
+/** KubeVirt's directories for emptyDisk images and for the backing images of containerDisks. */
 const EMPTY_DISKS = "/var/run/libvirt/empty-disks/";
 const CONTAINER_DISKS = "/var/run/kubevirt/container-disks/";
 
@@ -57,7 +57,7 @@ function listDeviceObstacles(device: XmlElement): readonly DomainObstacle[] {
 function listVideoObstacles(video: XmlElement, name: string): readonly DomainObstacle[] {
   const driver = readAttribute(findChild(video, "driver"), "name");
   return driver === "vhostuser"
-    ? [writesMemory(`${name} is drawn by another process`, "use a video device of QEMU's own")]
+    ? [writesMemory(`${name} is rendered outside of QEMU`, "use a built-in QEMU video device")]
     : [];
 }
 
@@ -72,7 +72,7 @@ function listInterfaceObstacles(type: string, name: string): readonly DomainObst
     case "hostdev":
       return [isOfHost(name)];
     default: {
-      const message = `${name} (${type}) is no tap, and only what leaves by a tap can be held; use a bridge binding`;
+      const message = `${name} (${type}) is not a tap device, so its output cannot be buffered; use a bridge binding`;
       return [{ code: "OutputCannotBeHeld", message }];
     }
   }
@@ -93,7 +93,7 @@ function listDiskObstacles(disk: XmlElement, name: string): readonly DomainObsta
     return [];
   }
   if (findChild(disk, "shareable") !== undefined) {
-    return [{ code: "DiskIsShared", message: `${name} is shared with other guests; give this one a disk of its own` }];
+    return [{ code: "DiskIsShared", message: `${name} is shared with other VMs; give this one a disk of its own` }];
   }
   return listFormatObstacles(disk, name);
 }
@@ -104,7 +104,7 @@ function listFormatObstacles(disk: XmlElement, name: string): readonly DomainObs
   return format === "raw" || isPodImage(disk) ? [] : [{ code: "DiskNotRaw", message }];
 }
 
-/** A containerDisk or emptyDisk: the engine makes it raw before the guest runs. */
+/** A containerDisk or emptyDisk: the engine converts it to raw before the guest runs. */
 function isPodImage(disk: XmlElement): boolean {
   const fileOf = (element: XmlElement | undefined): string => readAttribute(findChild(element, "source"), "file") ?? "";
   return fileOf(disk).startsWith(EMPTY_DISKS) || fileOf(findChild(disk, "backingStore")).startsWith(CONTAINER_DISKS);
@@ -112,37 +112,37 @@ function isPodImage(disk: XmlElement): boolean {
 
 const writesMemory = (what: string, remedy: string): DomainObstacle => ({
   code: "DeviceWritesMemoryFromOutside",
-  message: `${what}, by a process that writes guest memory unseen; ${remedy}`,
+  message: `${what}, by a process whose writes to VM memory cannot be tracked; ${remedy}`,
 });
 
 const isOfHost = (name: string): DomainObstacle => ({
   code: "DeviceIsOfTheHost",
-  message: `${name} is hardware of this host and cannot follow to another; remove it`,
+  message: `${name} is a host device and cannot fail over; remove it`,
 });
 
-/** Devices that are an obstacle whatever they are set to. */
+/** Devices that are refused in any configuration. */
 const REFUSED_DEVICES: ReadonlyMap<string, (name: string) => DomainObstacle> = new Map([
   ["filesystem", (name) => writesMemory(`${name} is shared with the host or served by virtiofsd`, "use a disk")],
   ["vsock", (name) => writesMemory(`${name} is served by the host's kernel`, "remove it")],
-  ["shmem", (name) => writesMemory(`${name} is memory shared with other programs`, "remove it")],
+  ["shmem", (name) => writesMemory(`${name} is memory shared with other processes`, "remove it")],
   ["hostdev", isOfHost],
   [
     "tpm",
     (name) => ({
       code: "DeviceStateIsElsewhere",
-      message: `${name} keeps its state outside of QEMU, where no checkpoint reaches it; remove the TPM`,
+      message: `${name} keeps its state outside of QEMU, where it cannot be checkpointed; remove the TPM`,
     }),
   ],
   [
     "memory",
     (name) => ({
       code: "MemoryHotplug",
-      message: `${name} can be plugged in and out; give the guest all its memory (memory.maxGuest = memory.guest)`,
+      message: `${name} is hotpluggable; give the VM all its memory at boot (memory.maxGuest = memory.guest)`,
     }),
   ],
 ]);
 
-/** The name of a device as in the VMI, such as `disk rootdisk`. Libvirt's aliases of users begin with ua-. */
+/** The name of a device as in the VMI, such as `disk rootdisk`. User-defined libvirt aliases begin with ua-. */
 function nameOf(device: XmlElement): string {
   const alias = readAttribute(listChildren(device, "alias")[0], "name");
   const target = readAttribute(findChild(device, "target"), "dev");

@@ -1,18 +1,18 @@
 /**
- * gRPC over HTTP/2 on a unix socket: unary calls, as much of it as virt-launcher's client uses.
+ * Minimal gRPC server on a Unix socket, for the unary calls that virt-launcher makes.
  *
- * A call is a POST to /PACKAGE.SERVICE/METHOD with content-type application/grpc. Its body, and that of the answer, is one
- * message: {u8 compressed, u32 big-endian length, bytes}. The answer ends with the trailers grpc-status (a number) and, when
- * that is not 0, grpc-message (percent-encoded); an answer without a message is only headers, which carry the trailers.
+ * A call is an HTTP/2 POST to /PACKAGE.SERVICE/METHOD with content-type application/grpc. The request and response
+ * bodies are one message each: {u8 compressed, u32 big-endian length, bytes}. The response ends with the trailers
+ * grpc-status (a number) and, if that is not 0, grpc-message (percent-encoded). A response without a message carries
+ * the trailers in its headers.
  *
- * Contract: whatever a client sends, it gets a status and the server lives on. One sidecar that dies keeps a guest from
- * starting, and KubeVirt starts no sidecar twice; so even a bug in a method becomes the status INTERNAL, and a line in the log.
+ * Every request gets a status and the server survives it. A crashed sidecar prevents the guest from starting and
+ * KubeVirt never restarts it, so even a bug in a method is logged and returned as INTERNAL.
  *
- * Not spoken: compressed messages (never sent to a server that does not offer to take them), streams of messages, deadlines
- * (every method answers at once).
+ * Unsupported: compression (clients use it only if offered), streaming, and deadlines (all methods are synchronous).
  *
- * Why not a library: measured with Node 24, the usual one (grpc-js) takes 4 MB more memory and 40 ms more processor time at
- * the start than node:http2 alone, of the 64 MB and the fifth of a core that a sidecar has; what is used of it is this file.
+ * grpc-js is not used because, measured with Node 24, it needs 4 MB more memory and 40 ms more startup CPU time than
+ * node:http2, and a sidecar has only 64 MB and 0.2 cores.
  */
 import { createServer, type Http2Server, type ServerHttp2Session, type ServerHttp2Stream } from "node:http2";
 import { Failure } from "../../lib/failure.ts";
@@ -29,14 +29,17 @@ const STATUS = {
 } as const;
 export type GrpcStatus = keyof typeof STATUS;
 
-/** A method throws this to choose the status of its answer. */
+/** A method throws this to choose the status of its response. */
 export class GrpcFailure extends Failure<{ readonly code: GrpcStatus }> {}
 
-/** Takes the encoded request and returns the encoded answer. */
+/** Takes the encoded request and returns the encoded response. */
 export type GrpcMethod = (request: Buffer) => Uint8Array;
 export type GrpcMethods = ReadonlyMap<string, GrpcMethod>;
 
-/** Annotations of a VMI end at 256 KiB; a domain has some 20. More would not fit a sidecar: a message is copied a few times. */
+/**
+ * VMI annotations are limited to 256 KiB and a domain is about 20 KiB. Messages are copied several times, so more would
+ * not fit a sidecar.
+ */
 const GRPC_MESSAGE_BYTES_MAX = 1024 * 1024;
 const CONTENT_TYPE = "application/grpc";
 const CLOSE_WITHIN_MS = 1_000;
@@ -57,12 +60,12 @@ export class GrpcServer {
       })
       .on("sessionError", (error) => {
         // virt-launcher causes this after every call.
-        this.#log.debug({ error }, "a client's connection broke");
+        this.#log.debug({ error }, "a client connection failed");
       })
       .on("stream", (stream, headers) => {
         // The client has gone away. Its request has changed nothing here.
         stream.on("error", (error) => {
-          this.#log.debug({ error }, "a call broke");
+          this.#log.debug({ error }, "a call failed");
         });
         if (headers[":method"] === "POST" && headers["content-type"]?.startsWith(CONTENT_TYPE) === true) {
           this.#takeCall(stream, headers[":path"] ?? "");
@@ -72,7 +75,7 @@ export class GrpcServer {
       });
   }
 
-  /** Resolves when calls are taken at `socketPath`; a socket that a dead process left there must be gone. */
+  /** Resolves once the server is listening. The caller must remove any stale socket first. */
   static async open(socketPath: string, methods: GrpcMethods, log: Log): Promise<GrpcServer> {
     const opened = new GrpcServer(methods, log);
     await new Promise<void>((resolve, reject) => {
@@ -81,7 +84,7 @@ export class GrpcServer {
     return opened;
   }
 
-  /** Answers what was asked, takes no more, and removes the socket. */
+  /** Finishes pending calls, refuses new ones and removes the socket. */
   async close(): Promise<void> {
     const closed = new Promise<void>((resolve) => {
       this.#server.close(() => {
@@ -127,7 +130,7 @@ export class GrpcServer {
   #call(path: string, body: Buffer): Uint8Array {
     const method = this.#methods.get(path);
     if (method === undefined) {
-      const says = `no method ${path} here; there are ${[...this.#methods.keys()].join(", ")}`;
+      const says = `unknown method ${path}; available: ${[...this.#methods.keys()].join(", ")}`;
       throw new GrpcFailure({ code: "UNIMPLEMENTED" }, says);
     }
     return method(readMessage(body));
@@ -149,7 +152,7 @@ export class GrpcServer {
       this.#log.warn({ path, code: failure.detail.code, says: failure.message }, "a call was refused");
     }
     if (stream.headersSent || stream.destroyed) {
-      stream.destroy(); // It failed in the middle of an answer: no status can be sent any more.
+      stream.destroy(); // The response has started, so no status can be sent.
       return;
     }
     const headers = {
@@ -166,17 +169,17 @@ export class GrpcServer {
 
 function readMessage(body: Buffer): Buffer {
   if (body.length < GRPC_PREFIX_BYTES) {
-    throw new GrpcFailure({ code: "INVALID_ARGUMENT" }, "a call needs one message, there is none");
+    throw new GrpcFailure({ code: "INVALID_ARGUMENT" }, "the request contains no message");
   }
   const length = body.readUInt32BE(1);
   if (length > GRPC_MESSAGE_BYTES_MAX) {
     throw tooLarge();
   }
   if (body[0] !== 0) {
-    throw new GrpcFailure({ code: "UNIMPLEMENTED" }, "compressed messages are not taken; send them as they are");
+    throw new GrpcFailure({ code: "UNIMPLEMENTED" }, "compressed messages are not supported");
   }
   if (body.length !== GRPC_PREFIX_BYTES + length) {
-    const says = `a call has one message; its length is given as ${length}, and ${body.length - GRPC_PREFIX_BYTES} bytes came`;
+    const says = `expected one message of ${length} bytes, but received ${body.length - GRPC_PREFIX_BYTES} bytes`;
     throw new GrpcFailure({ code: "INVALID_ARGUMENT" }, says);
   }
   return body.subarray(GRPC_PREFIX_BYTES);
@@ -187,7 +190,7 @@ function tooLarge(): GrpcFailure {
   return new GrpcFailure({ code: "RESOURCE_EXHAUSTED" }, says);
 }
 
-/** Printable ASCII but for the percent sign stays; every other byte of the UTF-8 is written %XX. */
+/** Percent-encodes every UTF-8 byte other than printable ASCII, and the percent sign. */
 function encodeStatusMessage(text: string): string {
   return [...Buffer.from(text)]
     .map((byte) =>

@@ -7,7 +7,7 @@ import { enumValue, type ProgramSpec } from "../../lib/flag-table.ts";
 import { parseFlags } from "../../platform/linux/flag-parser.ts";
 
 export type HookFlags = {
-  /** Whether it serves as a Plugin of KubeVirt, and not as a hook sidecar. */
+  /** If true, serves as a KubeVirt Plugin instead of a hook sidecar. */
   readonly isPlugin: boolean;
   readonly versions: readonly HookVersion[];
   readonly socketDirectory: string;

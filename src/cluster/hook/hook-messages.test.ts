@@ -49,7 +49,7 @@ describe("decoding", () => {
     expect(() => decodeOnDefineDomainParams(bytes)).toThrow(failureWith(says));
   });
 
-  test("what is encoded is decoded; garbage makes nothing but a MessageFailure", () => {
+  test("messages round-trip, and garbage causes only a MessageFailure", () => {
     const filled = fc.string({ minLength: 1, unit: "grapheme" });
     fc.assert(
       fc.property(filled, (text) => {

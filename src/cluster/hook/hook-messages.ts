@@ -23,7 +23,7 @@ export type InfoResult = {
   readonly hookPoints: readonly HookPoint[];
   readonly versions: readonly string[];
 };
-/** What both kinds of hook are asked with; `vmi` is JSON. */
+/** The request common to both kinds of hook. `vmi` is JSON. */
 export type DomainRequest = { readonly domainXml: string; readonly vmi: string };
 
 export class HookMessageFailure extends Failure<{ readonly code: "MessageMalformed"; readonly message: string }> {}
@@ -47,7 +47,7 @@ export function decodeOnDefineDomainParams(bytes: Buffer): DomainRequest {
   return { domainXml: readText(1, "domainXML"), vmi: readText(2, "vmi") };
 }
 
-/** Throws a {@link HookMessageFailure}. The context is not read: the VMI tells of a migration as well. */
+/** Throws a {@link HookMessageFailure}. The context is not read: the VMI also shows a migration. */
 export function decodeMutateDomainRequest(bytes: Buffer): DomainRequest {
   const readText = decodeTexts(bytes, "MutateDomainRequest");
   if (readText(1, "domain_type") !== "libvirt") {
@@ -56,7 +56,7 @@ export function decodeMutateDomainRequest(bytes: Buffer): DomainRequest {
   return { domainXml: readText(2, "domain"), vmi: readText(3, "vmi") };
 }
 
-/** Returns the reader of a message's texts, all of which are required. */
+/** Returns the reader of a message's string fields, all of which are required. */
 function decodeTexts(bytes: Buffer, message: string): (number: number, name: string) => string {
   const { buffers } = decodeProtobuf(bytes, (reason) => malformed(message, reason));
   return (number, name) => {

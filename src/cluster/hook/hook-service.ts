@@ -1,9 +1,9 @@
 /**
- * What virt-launcher can call of the hook. It asks Info until the sidecar answers, calls OnDefineDomain before it defines the
- * domain (again for every retry, and on the target of a live migration, where it wants only a yes or no), and Shutdown when
- * QEMU has ended: then the sidecar must end as well, or the pod never does.
+ * The hook's gRPC methods. virt-launcher polls Info until the sidecar responds. It calls OnDefineDomain before defining
+ * the domain, again on every retry, and on a live migration target, where only success or failure matters. It calls
+ * Shutdown after QEMU exits; the sidecar must then exit too, or the pod never terminates.
  *
- * A Plugin of KubeVirt is only ever asked MutateDomain, at the same moments as OnDefineDomain. The kubelet ends it.
+ * A KubeVirt Plugin receives only MutateDomain, at the same points as OnDefineDomain, and is stopped by the kubelet.
  */
 import { Failure } from "../../lib/failure.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
@@ -35,7 +35,7 @@ export type HookOptions = {
   readonly log: Log;
 };
 
-/** Does no more than say what is wanted: virt-launcher does not compare the priorities of sidecars; see hook-socket.ts. */
+/** Informational only: virt-launcher does not compare priorities between sidecars; see hook-socket.ts. */
 const PRIORITY = -1_000;
 
 export function listHookMethods(options: HookOptions): GrpcMethods {
@@ -47,7 +47,7 @@ export function listHookMethods(options: HookOptions): GrpcMethods {
   const callbacks = versions.flatMap((version): [string, GrpcMethod][] => {
     const service = `/kubevirt.hooks.${version}.Callbacks`;
     const shutdown: GrpcMethod = () => {
-      log.info({}, "the guest's QEMU has ended");
+      log.info({}, "the VM's QEMU has exited");
       options.onShutdown();
       return new Uint8Array();
     };
@@ -92,7 +92,7 @@ function editDomain(decode: () => DomainRequest, { shimPath, emulatorPath, log }
 type AnyFailure = Failure<{ readonly code: string }>;
 const isFailure = (error: unknown): error is AnyFailure => error instanceof Failure;
 
-/** Whether the request is broken, or is fine and asks for what cannot be. */
+/** Distinguishes a malformed request from a valid one that cannot be fulfilled. */
 function statusOf(failure: AnyFailure): GrpcStatus {
   const isBroken =
     failure instanceof HookMessageFailure ||
@@ -103,6 +103,6 @@ function statusOf(failure: AnyFailure): GrpcStatus {
 }
 
 const refuseHookPoint: GrpcMethod = () => {
-  const says = "this hook did not subscribe to PreCloudInitIso; Info names the hook points that it takes";
+  const says = "this hook did not subscribe to PreCloudInitIso; Info lists the supported hook points";
   throw new GrpcFailure({ code: "UNIMPLEMENTED" }, says);
 };

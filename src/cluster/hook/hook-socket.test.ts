@@ -8,7 +8,7 @@ test("[hook-socket-name] a hook behind other sidecars opens its socket after the
   expect(second.opensAfterMs).toBeGreaterThanOrEqual(1_000);
 });
 
-test("a hook that KubeVirt does not tell its place waits as if there were others", () => {
+test("a hook without a container name waits as if there were others", () => {
   const { opensAfterMs } = planHookSocket("hook-sidecar-1");
   expect(planHookSocket(undefined)).toEqual({ name: "twinrun.sock", opensAfterMs });
 });

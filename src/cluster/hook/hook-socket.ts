@@ -1,19 +1,20 @@
 /**
- * The name of the hook's socket, and when it is opened.
+ * Name and startup delay of the hook's socket.
  *
- * virt-launcher hands the domain from one sidecar to the next in the order in which it finds their sockets; priorities count only
- * within a sidecar. Twinrun's hook has to come last, because others may drop what they do not know. The kubelet starts containers
- * in their order, so those before this one run already, and get the time to open their sockets. virt-launcher waits for all.
+ * virt-launcher passes the domain through the sidecars in the order in which it finds their sockets; priorities apply
+ * only within a sidecar. Twinrun's hook must come last, because others may drop elements that they do not know. The
+ * kubelet starts containers in order, so earlier ones are already running, and the delay lets them open their sockets.
+ * virt-launcher waits for all.
  *
- * It also takes two sockets of one name for the same one, whatever folders they are in.
+ * It also treats sockets with the same name as one, even in different directories.
  */
 export type HookSocket = { readonly name: string; readonly opensAfterMs: number };
 
-/** Where virt-launcher has the sockets of hook sidecars. */
+/** virt-launcher's directory for hook sidecar sockets. */
 export const SIDECARS_DIRECTORY = "/var/run/kubevirt-hooks";
-/** Where virt-launcher and the hook both have the folder of the Plugin; KubeVirt demands that it has the Plugin's name. */
+/** The directory shared by virt-launcher and the Plugin. KubeVirt requires it to be named after the Plugin. */
 export const PLUGIN_DIRECTORY = "/var/run/kubevirt-plugin/twinrun";
-/** The socket that the chart's Plugin names. Plugins are asked after all sidecars, so it need not wait for any. */
+/** The socket that the chart's Plugin names. Plugins are called after all sidecars, so it need not wait for any. */
 export const PLUGIN_SOCKET: HookSocket = { name: "hook.sock", opensAfterMs: 0 };
 
 /** The other hooks get enough time to start an interpreter on a busy node. */

@@ -8,7 +8,7 @@ test("guest, shape and node are read", () => {
   expect(parseVmi(aVmi({ startedAs: "standby" })).startedAs).toBe("standby");
 });
 
-test("a migration that is over is no obstacle", () => {
+test("a finished migration is accepted", () => {
   expect(parseVmi(aVmi({ migrationState: { targetNode: "node-b", failed: true } })).guest).toBe("web");
 });
 

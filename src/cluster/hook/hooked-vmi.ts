@@ -1,4 +1,4 @@
-/** What the hook reads of the VirtualMachineInstance that KubeVirt hands to it as JSON. */
+/** Parser for the VMI JSON that KubeVirt passes to the hook. */
 import { parseRunningMachine, type RunningMachine } from "../../api/running-machine.ts";
 import { GUEST_NAME_PATTERN, VMI_SHAPES, vmiAnnotations, type VmiShape } from "../../api/vmi-contract.ts";
 import { Failure, messageOf } from "../../lib/failure.ts";
@@ -25,22 +25,21 @@ export class VmiFailure extends Failure<VmiFailureDetail> {}
 /**
  * Throws a {@link VmiFailure}.
  *
- * A VMI without our annotations is refused too. Left as it is, the standby of a guest whose annotations got lost would be an
- * ordinary VM that boots from a copy of the disk: the same guest twice.
+ * A VMI without Twinrun's annotations is refused. Otherwise a standby that lost them would boot from its copy of the
+ * disk as an ordinary VM, causing a split brain.
  *
- * Paused, because libvirt lets every other guest run as soon as QEMU is there (a standby would run on its own once the
- * primary's state is loaded), and because KubeVirt resumes a guest that it finds stopped unless it was created so: it would
- * do that in the middle of a checkpoint.
+ * The VMI must start paused. Otherwise libvirt runs the guest as soon as QEMU starts (a standby would run once the
+ * primary's state is loaded), and KubeVirt resumes a guest that it finds paused, even in the middle of a checkpoint.
  *
- * On the target of a live migration, where the domain is the source's and only a refusal counts, the migration is refused: no engine
- * would ever open the output of the QEMU there, and the guest would be silent.
+ * On a live migration target the domain is the source's and only a refusal has any effect. The migration is refused,
+ * because no engine would ever release that QEMU's output.
  */
 export function parseVmi(json: string): HookedVmi {
   const vmi = readJson(json);
   const annotations = readField(vmi, "metadata", "annotations");
   const guest = readField(annotations, vmiAnnotations.guest);
   if (typeof guest !== "string" || !GUEST_NAME_PATTERN.test(guest)) {
-    const says = 'must name the guest in lower-case letters, digits, "-" and "." (at most 63)';
+    const says = 'must name the VM in lower-case letters, digits, "-" and "." (at most 63)';
     throw invalidAnnotation(vmiAnnotations.guest, says, guest);
   }
   const given = readField(annotations, vmiAnnotations.startedAs);
@@ -54,15 +53,14 @@ export function parseVmi(json: string): HookedVmi {
   }
   const migration = readField(vmi, "status", "migrationState");
   if (migration !== undefined && migration !== null && !isOver(migration)) {
-    const says =
-      "a guest that was started for Twinrun cannot be live-migrated; once it is unprotected, restart it first";
+    const says = "a VM that was started for Twinrun cannot be live-migrated; once it is unprotected, restart it first";
     throw new VmiFailure({ code: "Migrating" }, says);
   }
   const node = readField(vmi, "status", "nodeName");
   if (typeof node !== "string" || node === "") {
     throw new VmiFailure(
       { code: "NodeUnknown" },
-      "the VMI has no status.nodeName: it was not given to a node yet; try again",
+      "the VMI has no status.nodeName: it has not been scheduled yet; try again",
     );
   }
   return {
@@ -101,7 +99,9 @@ function readJson(json: string): unknown {
   try {
     return JSON.parse(json);
   } catch (cause) {
-    throw new VmiFailure({ code: "VmiMalformed" }, "the VMI is no JSON; is the caller a virt-launcher?", { cause });
+    throw new VmiFailure({ code: "VmiMalformed" }, "the VMI is not valid JSON; is the caller a virt-launcher?", {
+      cause,
+    });
   }
 }
 
@@ -114,7 +114,7 @@ function readField(value: unknown, ...path: readonly string[]): unknown {
 
 function invalidAnnotation(annotation: string, says: string, found: unknown): VmiFailure {
   const seen = found === undefined ? "it is missing" : `it is ${JSON.stringify(found)}`;
-  const remedy = "the operator writes it, so let a ProtectedVM create the VMI, or take the hook out of it";
+  const remedy = "the operator writes it, so let a ProtectedVM create the VMI, or remove the hook from it";
   return new VmiFailure(
     { code: "AnnotationInvalid", annotation },
     `annotation ${annotation} ${says}; ${seen}: ${remedy}`,

@@ -1,6 +1,6 @@
 /**
- * running.xml is what libvirt 11.3 printed of a guest with host-model, spare ports, room for more sockets and memory, free page
- * reporting, and two disks that were plugged in. second.xml is what KubeVirt writes for another instance of that guest.
+ * running.xml is libvirt 11.3's dump of a guest with host-model, spare ports, CPU and memory hotplug capacity, free
+ * page reporting and two hotplugged disks. second.xml is KubeVirt's domain for another VMI of that guest.
  */
 import { expect, test } from "@jest/globals";
 import { readFileSync } from "node:fs";
@@ -21,9 +21,9 @@ const sortLists = (_name: string, value: unknown): unknown =>
   Array.isArray(value) ? value.map((item) => JSON.stringify(item)).sort() : value;
 const describeUnordered = (xml: string): unknown => JSON.parse(describeRunningMachine(xml), sortLists);
 
-test("the instance becomes the machine that runs, the same twice as once", () => {
+test("the edit reproduces the running machine and is idempotent", () => {
   const edited = edit(second);
-  // Twinrun's own setting gives the network card a driver, of which nothing is told.
+  // Twinrun's own setting gives the network card a driver, which is not part of the description.
   expect(describeUnordered(edited)).toEqual(describeUnordered(running.replace("<mtu", "<driver/><mtu")));
   expect(edit(edited)).toBe(edited);
 });
@@ -43,7 +43,7 @@ test("placeholders and ports that KubeVirt adds for plugging are dropped", () =>
   expect(edit(withDevices(placeholder + port))).toBe(edit(second));
 });
 
-test("ports that KubeVirt hands back changed become what they are in the guest", () => {
+test("ports that KubeVirt modifies are reset to the guest's", () => {
   const port = '<controller type="pci" index="1" model="pcie-root-port"><target hotplug="off"></target></controller>';
   expect(describeUnordered(edit(withDevices(port)))).toEqual(describeUnordered(edit(second)));
 });

@@ -1,12 +1,12 @@
 /**
- * Makes a domain the machine that a guest runs as elsewhere (api/running-machine.ts); pure, and the same twice as once.
+ * Domain edit that reproduces the machine of a guest running elsewhere (api/running-machine.ts). It is pure and idempotent.
  *
- * Every fact of api/machine-facts.ts becomes what the description says, and what the description lacks is removed. All else stays
- * as KubeVirt wrote it, the paths of this pod above all.
+ * Every property in api/machine-facts.ts is set from the description, or removed if the description lacks it.
+ * Everything else stays as KubeVirt wrote it, in particular this pod's paths.
  *
- * KubeVirt calls the hook up to three times before a start: first with placeholder network cards, for which libvirt adds spare
- * ports, then with what it kept of libvirt's answer, then with further ports. The description has the ports that the guest really
- * has, so each call drops the placeholders and all other ports.
+ * KubeVirt calls the hook up to three times before a start: with placeholder NICs, for which libvirt adds spare ports,
+ * then with parts of libvirt's result, then with additional ports. The description lists the guest's actual ports, so
+ * each call drops the placeholders and all other ports.
  */
 import { DOMAIN_FACTS, listFacts, readFact, type FactRule, type MachineFacts } from "../../api/machine-facts.ts";
 import { collectFacts, type RunningMachine } from "../../api/running-machine.ts";
@@ -23,7 +23,7 @@ import {
 
 export class MachineEditFailure extends Failure<{ readonly code: "MachineDiffers" }> {}
 
-/** Throws a {@link MachineEditFailure} if the pod was made for another machine, or an XmlFailure. */
+/** Throws a {@link MachineEditFailure} if the pod was created for another machine, or an XmlFailure. */
 export function planMachineEdit(given: string, { facts }: RunningMachine): string {
   const xml = removePlaceholders(given);
   const domain = parseXml(xml);
@@ -32,8 +32,8 @@ export function planMachineEdit(given: string, { facts }: RunningMachine): strin
   const differences = [...listSizeDifferences(collectFacts(xml, domain, DOMAIN_FACTS), facts), ...edit.differences];
   if (differences.length > 0) {
     const says =
-      `this instance cannot be the machine that the guest runs as: ${differences.join(" · ")}. ` +
-      "Its VirtualMachine was changed after the guest started; take the change back, or restart the guest";
+      `this VMI does not match the running VM: ${differences.join(" · ")}. ` +
+      "Its VirtualMachine was changed after the VM started; revert the change or restart the VM";
     throw new MachineEditFailure({ code: "MachineDiffers" }, says);
   }
   return edit.apply();
@@ -49,15 +49,15 @@ function removePlaceholders(xml: string): string {
   return edits.apply();
 }
 
-/** The pod has memory and processors for the instance's own size, so that size must not be changed. */
+/** The pod's CPU and memory are sized for the VMI, so the edit must not change them. */
 function listSizeDifferences(own: MachineFacts, running: MachineFacts): readonly string[] {
   const sizes = [
     { what: "MiB of memory", here: readMebibytes(own), there: readMebibytes(running) },
-    { what: "processors", here: countProcessors(own), there: countProcessors(running) },
+    { what: "CPUs", here: countProcessors(own), there: countProcessors(running) },
   ];
   return sizes
     .filter(({ here, there }) => here !== there)
-    .map(({ what, here, there }) => `the guest has ${there} ${what} and this instance ${here}`);
+    .map(({ what, here, there }) => `the running VM has ${there} ${what} and this VMI ${here}`);
 }
 
 /** KubeVirt writes bytes and libvirt KiB. */
@@ -123,12 +123,12 @@ class MachineEdit {
       } else if (rule.presence === "copied") {
         this.#edits.remove(child);
       } else {
-        this.differences.push(`only this instance has ${name}${identity}`);
+        this.differences.push(`only this VMI has ${name}${identity}`);
       }
     }
     for (const facts of unmatched) {
       if (rule.presence === "backed") {
-        this.differences.push(`only the guest has ${name}${identityOf(facts, rule)}`);
+        this.differences.push(`only the running VM has ${name}${identityOf(facts, rule)}`);
       } else {
         this.#edits.append(parent, encodeElement(name, facts, rule));
       }
@@ -136,7 +136,7 @@ class MachineEdit {
   }
 }
 
-/** Also for people, behind the name of the element, such as ` (data, disk, virtio)`. */
+/** Also shown in messages after the element's name, such as ` (data, disk, virtio)`. */
 function identityOf(facts: MachineFacts, { identity }: FactRule): string {
   const values = identity.flatMap((path) => readFact(facts, path)?.replace(/^ua-/, "") ?? []);
   return values.length === 0 ? "" : ` (${values.join(", ")})`;

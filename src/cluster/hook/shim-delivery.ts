@@ -1,10 +1,9 @@
 /**
- * Puts the preload shim and start-qemu.sh where the launcher container can use them: the folder of the hooks' sockets is the
- * only one that both see.
+ * Installs the preload shim and start-qemu.sh in the hook socket directory, the only one shared with the launcher container.
  *
- * virt-launcher takes every file in that folder for a socket and calls it, over and over; it does not look into folders, so
- * the shim goes into one. Since KubeVirt 1.6 each sidecar has a folder of its own, which virt-launcher sees under the name of the
- * sidecar's container (CONTAINER_NAME); before, all had the same one.
+ * virt-launcher treats every file there as a socket and keeps dialling it, but ignores subdirectories, so the shim goes
+ * into one. Since KubeVirt 1.6 each sidecar has its own directory, which virt-launcher sees under the sidecar's
+ * container name (CONTAINER_NAME). Earlier versions share one.
  */
 import { access, chmod, constants, copyFile, mkdir, rename } from "node:fs/promises";
 import { dirname, join } from "node:path";

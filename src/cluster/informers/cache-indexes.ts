@@ -28,7 +28,7 @@ export function machineKeysOf(object: IndexedVm | undefined): readonly string[] 
 
 const listNamespaces = ({ metadata }: IndexedVm): readonly string[] => [metadata.namespace ?? ""];
 
-/** The namespaces in which it keeps others away from its nodes. */
+/** Indexes VMs with anti-affinity by namespace. */
 const listApart = (object: IndexedVm): readonly string[] =>
   object.spec.placement.apartFrom === undefined ? [] : listNamespaces(object);
 

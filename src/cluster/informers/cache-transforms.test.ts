@@ -1,4 +1,4 @@
-/** Objects as the API server gives them, and what plans make of the operator's copies. */
+/** Tests the planners on cached copies of raw API objects. */
 import { expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { type PairView } from "../core/guest/pair-view.ts";
@@ -42,7 +42,7 @@ test.each([
   },
   { when: "it has just been made", state: { waiting: { reason: "PodInitializing" } }, says: undefined },
   { when: "all is well", state: { running: { startedAt: "2026-11-28T02:00:00Z" } }, says: undefined },
-])("[pod-start-error] the pod's own words are known when $when", ({ state, says }) => {
+])("[pod-start-error] the pod's error is reported when $when", ({ state, says }) => {
   const pod = {
     apiVersion: "v1",
     kind: "Pod",

@@ -1,8 +1,8 @@
 /**
- * What the operator's copies keep of each object. It is little: a cluster may have thousands of guests that are none of ours.
+ * Informer transforms that trim cached objects, because a cluster may have thousands of unprotected VMs.
  *
- * What plans read is typed in cluster-objects.ts. A copy has to name each of those fields, so that none is forgotten
- * here and missing there.
+ * The fields that planners read are typed in cluster-objects.ts. Each transform must list all of them, so that the
+ * compiler catches omissions.
  */
 import { CREATED_BY_LABEL, GUEST_LABEL, OUTDATED_LABEL } from "../../api/vmi-contract.ts";
 import {
@@ -31,7 +31,7 @@ import { type KubeObject } from "../../platform/kube/kube-object.ts";
 import { type Json, readObject, readObjects, readText } from "../../lib/json-merge.ts";
 import { findSpecialKind } from "../../platform/net/special-address.ts";
 
-/** An object as the API server gives it. */
+/** An object as the API server returns it. */
 export type Given = KubeObject & ClusterObject;
 
 /** All fields of `T`, of which none may be left out. */
@@ -40,7 +40,7 @@ type Kept<T extends { readonly spec?: unknown; readonly status?: unknown }> = Om
   readonly [Part in keyof T & ("spec" | "status")]-?: Every<NonNullable<T[Part]>>;
 };
 
-/** kubectl keeps the whole object once more in this annotation. */
+/** kubectl stores a full copy of the object in this annotation. */
 const LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration";
 
 export function keepWhole<T extends KubeObject>(object: T): T {
@@ -51,7 +51,7 @@ export function keepWhole<T extends KubeObject>(object: T): T {
   };
 }
 
-/** Little of the status of a VirtualMachine is kept, because KubeVirt writes it often. */
+/** Drops most of the status, which KubeVirt updates often. */
 export function keepMachine(object: Given): VirtualMachine {
   const { apiVersion, kind, metadata, spec } = keepWhole(object);
   const { desiredGeneration, runStrategy, conditions = [] } = (object as VirtualMachine).status ?? {};
@@ -136,7 +136,7 @@ function keepInterface(given: Json): readonly Every<VmiInterface>[] {
     : [{ name, ipAddress, infoSource: readText(given, "infoSource") }];
 }
 
-/** The first address that a computer in a network can have. A guest agent tells what the guest likes, so the others are dropped. */
+/** Returns the first ordinary unicast address. The guest agent is untrusted, so special addresses are dropped. */
 export function findGuestAddress(given: readonly unknown[]): string | undefined {
   return given.find((each): each is string => typeof each === "string" && findSpecialKind(each) === undefined);
 }
@@ -208,7 +208,7 @@ export function keepAffinity(object: Given): Kept<Volume> {
   };
 }
 
-/** Heartbeats are left out: they are no news. */
+/** Drops heartbeat times, so that they do not count as changes. */
 export function keepNode(object: Given): Kept<ClusterNode> {
   const { unschedulable } = (object as ClusterNode).spec ?? {};
   const { conditions, addresses, allocatable } = (object as ClusterNode).status ?? {};

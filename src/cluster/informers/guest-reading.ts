@@ -8,7 +8,7 @@ import { type Known } from "../../lib/known.ts";
 export async function readVm(session: ClusterReading, namespace: string, name: string): Promise<ShownVm> {
   const vm = await findObject<ShownVm>(session, { kind: kinds.protectedVm, namespace, name });
   if (vm === undefined) {
-    // Is it that one, or are there none at all?
+    // Distinguishes a missing object from a missing CRD.
     await listObjects(session, kinds.protectedVm, { namespace });
     throw new CliFailure(
       "Failed",

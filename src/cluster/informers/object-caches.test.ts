@@ -6,7 +6,7 @@ import { ObjectCaches } from "./object-caches.ts";
 
 type Listener = (event: WatchEvent<KubeObject>) => void;
 
-/** An API server with these objects; `change` is what happens next, once somebody watches. */
+/** A fake API server with these objects. `change` emits a watch event. */
 function playServer(objects: readonly KubeObject[]): {
   readonly cluster: ConstructorParameters<typeof ObjectCaches>[0]["cluster"];
   readonly change: (object: KubeObject) => Promise<void>;
@@ -60,7 +60,7 @@ const buildVm = (name: string, inSync: "True" | "False" | undefined): KubeObject
     ...(inSync === undefined ? {} : { status: { conditions: [{ type: "InSync", status: inSync }] } }),
   }) as KubeObject;
 
-test("a node that becomes ready has those looked at that wait for one, and no others", async () => {
+test("a node that becomes ready enqueues only the VMs that wait for one", async () => {
   const vms = [buildVm("whole", "True"), buildVm("alone", "False"), buildVm("new", undefined)];
   const { cluster, change } = playServer([buildNode("node-a", false), ...vms]);
   const looked: string[] = [];
@@ -79,7 +79,7 @@ test("a node that becomes ready has those looked at that wait for one, and no ot
   await caches.stop();
 });
 
-test("a kind that could not be asked for is not taken for missing", async () => {
+test("a failed discovery request does not mark a kind as missing", async () => {
   const machine = {
     apiVersion: "kubevirt.io/v1",
     kind: "VirtualMachine",

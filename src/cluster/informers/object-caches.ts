@@ -1,8 +1,8 @@
 /**
- * Copies of everything the operator looks at, and word of which ProtectedVM a change concerns.
+ * Informer caches for everything that the operator reads, and the mapping of changes to the affected ProtectedVMs.
  *
- * KubeVirt and CDI may be missing, or come later; what they would have is then not there. Only the API server's word counts for
- * that: plans take an object that is not in its copy for deleted.
+ * KubeVirt and CDI may be missing or installed later, in which case their caches are empty. Only a definite response
+ * from the API server marks a kind as missing, because planners treat an uncached object as deleted.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type DrPolicy } from "../../api/dr-policy.ts";
@@ -83,13 +83,13 @@ export type StoredPolicy = KubeObject & Pick<DrPolicy, "spec" | "status">;
 
 export type CachesOptions = {
   readonly cluster: Pick<Cluster, "listPages" | "watch" | "hasResource">;
-  /** Where GuestPairs and agents are. */
+  /** The namespace of GuestPairs and agents. */
   readonly namespace: string;
-  /** A ProtectedVM, by its key, needs a look. */
+  /** Enqueues a ProtectedVM by key. */
   readonly onChange: (key: string) => void;
-  /** A SplitSitePair, by its name, needs a look. */
+  /** Enqueues a SplitSitePair by name. */
   readonly onSitesChange: (name: string) => void;
-  /** A DRPolicy, by its name, needs a look. */
+  /** Enqueues a DRPolicy by name. */
   readonly onPolicyChange: (name: string) => void;
   readonly log: Log;
 };
@@ -174,7 +174,7 @@ export class ObjectCaches {
       ...perGuest,
       onChange: this.#claimChanged,
     });
-    // A change of a volume is noticed by its claim.
+    // Volume changes are observed through their claims.
     this.volumes = this.#open<Given, Volume>({
       kind: cachedKinds.volume,
       keep: keepAffinity,
@@ -232,7 +232,7 @@ export class ObjectCaches {
     });
   }
 
-  /** Resolves when everything is there that the cluster has. */
+  /** Resolves once the caches of all installed kinds have synced. */
   async start(): Promise<void> {
     const optional = [...this.#optional];
     const present = await Promise.all(optional.map(([kind]) => this.#startOptional(kind)));
@@ -275,7 +275,7 @@ export class ObjectCaches {
     return this.#hasDataVolumes;
   }
 
-  /** False when the cluster has no such kind; it is looked for again. */
+  /** Returns false and retries later if the kind is not installed. */
   async #startOptional(kind: ResourceKind): Promise<boolean> {
     const optional = this.#optional.get(kind);
     const isThere = await this.#askForKind(kind);
@@ -296,17 +296,14 @@ export class ObjectCaches {
     return true;
   }
 
-  /** Asks until the API server answers, or the caches are stopped. */
+  /** Retries until the API server responds, or the caches are stopped. */
   async #askForKind(kind: ResourceKind): Promise<boolean> {
     const { cluster, log } = this.#options;
     for (let tries = 0; !this.#isStopped; tries += 1) {
       try {
         return await cluster.hasResource(kind);
       } catch (error) {
-        log[tries === 0 ? "warn" : "debug"](
-          { kind: kind.kind, error },
-          "cannot tell yet whether the cluster has this kind",
-        );
+        log[tries === 0 ? "warn" : "debug"]({ kind: kind.kind, error }, "API discovery failed; retrying");
         await sleep(UNANSWERED_RETRY_MS);
       }
     }
@@ -349,7 +346,7 @@ export class ObjectCaches {
       [...groupKeysOf(before), ...groupKeysOf(after)].forEach((group) => {
         this.#tell(this.protectedVms.listBy("group", group));
       });
-      // A rival may have waited for its end.
+      // Another ProtectedVM for the same VirtualMachine may be waiting for this one's deletion.
       [...machineKeysOf(before), ...machineKeysOf(after)].forEach((machine) => {
         this.#tellMachine(machine);
       });
@@ -417,7 +414,7 @@ export class ObjectCaches {
     this.#tellNode((after ?? before)?.spec?.nodeName ?? "");
   };
 
-  /** A claim that CDI makes has the name of its DataVolume, and little else of it. */
+  /** A claim created by CDI shares only its name with its DataVolume. */
   readonly #claimChanged = (change: Change<Claim>): void => {
     this.#ownedChanged(change);
     const volume = this.dataVolumes.get(change.key);
@@ -459,7 +456,7 @@ export const findCachedPair = (
 ): (KubeObject & GuestPair) | undefined =>
   pairs.get(keyOf({ namespace, name: newGuestName(vm) })) ?? choosePair(pairs.listBy("owner", keyOf(vm)), vm);
 
-/** Whether the sides or the primary have changed, which the other guests of the group have to know. */
+/** True if the sides or the primary have changed, which the other guests of the group have to know. */
 function hasMoved({ before, after }: Change<GuestPair>): boolean {
   const places = [before, after].map((pair) => {
     const brief = pair && summarizePair(pair);
@@ -468,7 +465,7 @@ function hasMoved({ before, after }: Change<GuestPair>): boolean {
   return places[0] !== places[1];
 }
 
-/** All that a DRPolicy's status has of a guest. */
+/** The fields of a VM that contribute to a DRPolicy's status. */
 const readRecovery = (object: StoredVm | undefined): unknown => [
   object?.spec.disasterRecovery,
   object?.status?.disasterRecovery,

@@ -1,4 +1,4 @@
-/** Finds out from its Lease whether an operator runs. */
+/** Operator liveness check, based on its Lease. */
 import { OPERATOR_LEASE } from "../../api/custom-resource.ts";
 import { encodeTime } from "../../lib/encode-time.ts";
 import { ask, type ClusterReading, findObject, kinds } from "../../platform/kube/cluster-reading.ts";
@@ -14,7 +14,7 @@ import {
 } from "../core/objects/operator-outage.ts";
 import { type ShownVm } from "../core/objects/vm-views.ts";
 
-/** How often a reader that keeps running checks the Lease. */
+/** Poll interval for long-running readers. */
 export const OPERATOR_CHECK_MS = 5_000;
 /** Longer than a change of the leader takes. */
 const EXPIRED_AFTER_MS = 30_000;
