@@ -200,12 +200,12 @@ describe("what is wrong", () => {
     const badXml = { ...onDefineDomain(), domainXML: Buffer.from("<domain>\n<a></domain>") };
     expect(await define(badXml)).toMatchObject({ status: 3, says: says("line 2, column 4: </domain> closes <a>") });
     expect(await define({ domainXML })).toMatchObject({ status: 3, says: says("vmi is missing") });
-    expect(await define(onDefineDomain("{"))).toMatchObject({ status: 3, says: says("the VMI is no JSON") });
+    expect(await define(onDefineDomain("{"))).toMatchObject({ status: 3, says: says("the VMI is not valid JSON") });
     expect(await define(onDefineDomain("{}"))).toMatchObject({ status: 9, says: says("twinrun.dev/guest") });
     const hostdev = Buffer.from("<domain><devices><hostdev/></devices></domain>");
     expect(await define({ ...onDefineDomain(), domainXML: hostdev })).toMatchObject({
       status: 9,
-      says: says("hardware"),
+      says: says("host device"),
     });
     expect(await define(onDefineDomain(" ".repeat(2 ** 21)))).toMatchObject({ status: 8, says: says("1048576 bytes") });
     expect(await callHook(socketPath, "v1alpha3.Callbacks", "PreCloudInitIso")).toMatchObject({

@@ -88,7 +88,7 @@ describe("agents are replaced", () => {
   });
 
   test("not while a guest lacks what it needs to lose the side there", () => {
-    const [quorum, way] = ["an answer of the quorum", "a way to its clients on node-b"];
+    const [quorum, way] = ["a response from the quorum", "a working uplink on node-b"];
     const unheard = [pair("web", "a b", { lacks: quorum, lacksToMove: quorum })];
     expect(plan([agent("a"), agent("b")], unheard)).toEqual({ tag: "wait", until: textWith("web", quorum) });
     expect(plan([agent("a"), agent("c")], unheard)).toEqual(replaced("c"));
@@ -194,7 +194,7 @@ describe("between releases whose engines do not understand each other", () => {
     const agents = [agent("a", { isOutdated: false }), agent("b")];
     const alone = pair("db", "b c", { isWhole: false });
     expect(plan(agents, [pair("web", "b a", divided), alone])).toMatchObject({ tag: "wait" });
-    expect(plan(agents, [pair("web", "b a", { ...divided, lacks: "an answer of the quorum" })]).tag).toBe("wait");
+    expect(plan(agents, [pair("web", "b a", { ...divided, lacks: "a response from the quorum" })]).tag).toBe("wait");
     expect(plan(agents, [pair("web", "b a", { ...divided, primary: undefined })]).tag).toBe("wait");
   });
 
