@@ -108,7 +108,7 @@ export class SimulatedRecoverySite {
     const template: unknown = spec.virtualMachineTemplate;
     const { answer, returnAnswer, pinned, toldTest, isolation } = this.#recall(metadata.uid);
     const site = { host: "vault", port: 7443, tlsSecret: "tls", image: "twinrun:test", pullSecrets: [] };
-    const facts = {
+    const facts: RecoveryFacts = {
       template: isJson(template) ? template : undefined,
       site,
       answer,
@@ -116,8 +116,9 @@ export class SimulatedRecoverySite {
       pinned,
       toldTest,
       isolation,
+      filledBytes: new Map(),
     };
-    return spec.recoverFrom === undefined ? undefined : { ...facts, filledBytes: new Map() };
+    return spec.recoverFrom === undefined ? undefined : facts;
   }
 
   #recall(uid = ""): Known {
