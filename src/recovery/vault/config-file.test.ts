@@ -22,7 +22,7 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-test("a changed file is taken up, but for what a vault cannot change while it runs; a wrong one changes nothing", async () => {
+test("reloads a changed file except for fields that need a restart, and ignores an invalid one", async () => {
   const said: { readonly fields: object; readonly message: string }[] = [];
   const note = (fields: object, message: string): void => void said.push({ fields, message });
   const log: Log = { ...silentLog, info: note, error: note };
@@ -46,7 +46,7 @@ test("a changed file is taken up, but for what a vault cannot change while it ru
   expect(changes).toMatchObject([{ lockedFor: 86_400_000, directory: "/var/lib/twinrun-vault" }]);
 });
 
-test("a file that is missing is named, with the flag", () => {
+test("the error for a missing file names the file and the flag", () => {
   expect(() => ConfigFile.open(join(directory, "nothing.yaml"))).toThrow(
     failureWith("ConfigUnreadable", "nothing.yaml", "--config FILE"),
   );

@@ -1,4 +1,4 @@
-/** The vault's configuration, read again when its file changes. What cannot be used leaves the earlier one in use. */
+/** Configuration file of the vault, reloaded when it changes. An invalid file leaves the previous configuration in use. */
 import { readFileSync, statSync } from "node:fs";
 import { parse } from "yaml";
 import {
@@ -38,7 +38,7 @@ export class ConfigFile {
     this.#config = readConfig(path);
   }
 
-  /** Throws an InputFailure that names every mistake, or a {@link ConfigFileFailure}. */
+  /** Throws an InputFailure that lists all errors, or a {@link ConfigFileFailure}. */
   static open(path: string): ConfigFile {
     return new ConfigFile(path);
   }
@@ -61,11 +61,11 @@ export class ConfigFile {
         this.#config = { ...next, ...kept };
         log.info(
           { later },
-          `the changed configuration is in use${later.length === 0 ? "" : `, but for ${later.join(", ")}: these need a restart`}`,
+          `configuration reloaded${later.length === 0 ? "" : `, except for ${later.join(", ")}: these need a restart`}`,
         );
         onChanged(this.#config);
       } catch (error) {
-        log.error({ error }, "the configuration has changed and cannot be used; the earlier one stays in use");
+        log.error({ error }, "the changed configuration is invalid; the previous one stays in use");
       }
     }, everyMs).unref();
   }
@@ -75,7 +75,7 @@ export class ConfigFile {
   }
 }
 
-/** What a file says of copies in an S3 store; it need not be the configuration of a vault. Throws as {@link ConfigFile.open}. */
+/** Reads the S3 settings from a file, which need not be a full vault configuration. Throws like {@link ConfigFile.open}. */
 export const readCopiesConfig = (path: string): CopiesReaderConfig => parseCopiesReaderConfig(readYaml(path), path);
 
 const readConfig = (path: string): VaultConfig => parseVaultConfig(readYaml(path), path);
@@ -84,7 +84,7 @@ function readYaml(path: string): unknown {
   try {
     return parse(decodeText(readFileSync(path)));
   } catch (cause) {
-    const says = `${path} cannot be read as YAML (${cause instanceof Error ? cause.message : String(cause)}): name the vault's configuration with --config FILE`;
+    const says = `${path} cannot be read as YAML (${cause instanceof Error ? cause.message : String(cause)}): specify the vault's configuration with --config FILE`;
     throw new ConfigFileFailure({ code: "ConfigUnreadable", path }, says, { cause });
   }
 }

@@ -31,7 +31,7 @@ afterEach(async () => {
 test.each([
   ["the vault's disk", new VaultStoreFailure("StoreBroken", "the volume is gone"), "StorageFailed"],
   ["a bug", new Error("the volume is gone"), "StorageFailed"],
-])("an export that fails halfway by %s ends with why, and not with a part of a disk", async (_, error, code) => {
+])("an export that fails halfway because of %s reports the error instead of a partial disk", async (_, error, code) => {
   async function* frames(): AsyncGenerator<VaultFrameParts> {
     yield encodeBlocks(0, [{ offset: 0, bytes: 512 }], Buffer.alloc(512, 7));
     await Promise.resolve();

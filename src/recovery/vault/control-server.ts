@@ -1,4 +1,4 @@
-/** The unix socket at which people at the vault's computer ask the vault; see control-messages.ts. */
+/** Control server of the vault, on a unix socket; see control-messages.ts. */
 import { chmodSync, mkdirSync, rmSync } from "node:fs";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
@@ -17,15 +17,15 @@ const MESSAGE_LENGTH_MAX = 4_096;
 
 type FrameStream = NonNullable<ControlOutcome["stream"]>;
 
-/** Throws where another vault answers: it has guests and tests that this one would take for its own. */
+/** Throws if another vault is listening, because this one would adopt its guests and tests. */
 export async function assertAlone(runDirectory: string): Promise<void> {
   if (await isAnswered(join(runDirectory, CONTROL_SOCKET))) {
-    const says = `a vault runs already with the run directory ${runDirectory}: stop it, or give this one a runDirectory of its own`;
+    const says = `a vault is already running with the run directory ${runDirectory}: stop it, or give this one its own runDirectory`;
     throw new VaultRunsFailure({ code: "VaultRuns" }, says);
   }
 }
 
-/** Replaces an existing socket, which is taken to be a dead vault's; see {@link assertAlone}. */
+/** Replaces an existing socket, which is assumed to be stale; see {@link assertAlone}. */
 export async function openControlServer(runDirectory: string, control: VaultControl, log: Log): Promise<Server> {
   const path = join(runDirectory, CONTROL_SOCKET);
   mkdirSync(runDirectory, { recursive: true, mode: 0o700 });
@@ -62,7 +62,7 @@ function isAnswered(path: string): Promise<boolean> {
 async function serve(socket: Socket, control: VaultControl, log: Log): Promise<void> {
   const left = new AbortController();
   socket.once("close", () => {
-    left.abort(new VaultRefusal("BadRequest", "who asked for it has left"));
+    left.abort(new VaultRefusal("BadRequest", "the client disconnected"));
   });
   try {
     const request = parseRequest(await readLine(socket));
@@ -107,15 +107,15 @@ function explain(error: unknown, log: Log): { readonly code: VaultRefusalCode | 
   if (refusal !== undefined) {
     return { code: refusal.detail.code, message: refusal.message };
   }
-  log.error({ error }, "a request of this computer failed");
+  log.error({ error }, "a control request failed");
   return { code: "Failed", message: error instanceof Error ? error.message : String(error) };
 }
 
 function parseRequest(line: string): ControlRequest {
   try {
-    return JSON.parse(line) as ControlRequest; // Only our own program sends it, run by the vault's user.
+    return JSON.parse(line) as ControlRequest; // Only our own CLI sends it, run by the vault's user.
   } catch (error) {
-    throw new VaultRefusal("BadRequest", "the request is no line of JSON", error);
+    throw new VaultRefusal("BadRequest", "the request is not a line of JSON", error);
   }
 }
 
@@ -131,7 +131,7 @@ function readLine(socket: Socket): Promise<string> {
       }
     });
     socket.once("close", () => {
-      reject(new VaultRefusal("BadRequest", "nothing was asked"));
+      reject(new VaultRefusal("BadRequest", "no request was sent"));
     });
   });
 }
@@ -144,6 +144,6 @@ async function send(socket: Socket, parts: VaultFrameParts): Promise<void> {
     });
   }
   if (socket.destroyed) {
-    throw new VaultRefusal("BadRequest", "who asked for it has left");
+    throw new VaultRefusal("BadRequest", "the client disconnected");
   }
 }

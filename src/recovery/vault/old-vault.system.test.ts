@@ -40,7 +40,7 @@ async function hashPoints(store: GuestStore): Promise<OldVault["points"]> {
 }
 
 test.each(["plain", "encrypted"])(
-  "[vault-of-377fd027] a vault of that commit opens whole, also after new points and merges: %s",
+  "[vault-of-377fd027] a vault of that commit opens intact, also after new points and merges: %s",
   async (kind) => {
     bench = await VaultBench.create([{ service: "site", name: "here" }]);
     const old = extract(kind);

@@ -1,4 +1,4 @@
-/** What a site, or one of its namespaces, cannot do to a vault. */
+/** Isolation of sites and namespaces in a vault. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { join } from "node:path";
 import { textWith } from "../../../test/fixtures/messages.ts";
@@ -69,7 +69,7 @@ test("large VMs of the same name do not keep a VM from being listed", async () =
   expect(await old.ask({ tag: "guestsWanted", name: "mail/web" }, "refused")).toMatchObject({ code: "BadRequest" });
 });
 
-test("a namespace gets half of its site's places, also if its VMs arrive at once", async () => {
+test("a namespace gets half of its site's VM quota, also if its VMs arrive at once", async () => {
   const results = await Promise.allSettled(
     Array.from({ length: 16 }, (_, index) => vault.admit("hamburg", hello(`many-${index}`, `many/vm-${index}`))),
   );
@@ -79,7 +79,7 @@ test("a namespace gets half of its site's places, also if its VMs arrive at once
   await expect(vault.admit("hamburg", hello("db", "bank/db"))).resolves.toMatchObject({ name: "bank/db" });
 });
 
-test("a namespace that has used up its storage leaves the others theirs", async () => {
+test("a namespace that has used up its storage does not affect the others", async () => {
   vault.config = bench.configOf({ sites: { hamburg: { gibMax: 10, gibPerNamespaceMax: 2 } } });
   (await vault.admit("hamburg", hello("large", "full/large"))).usedBytes = 2 * GIB;
   const courier = await bench.connect("site", "hamburg");

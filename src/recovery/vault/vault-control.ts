@@ -1,7 +1,4 @@
-/**
- * Carries out what people at the vault's computer ask for; see control-messages.ts. All of it throws a VaultRefusal with the
- * remedy.
- */
+/** Handlers of the control requests; see control-messages.ts. All throw a VaultRefusal with the remedy. */
 import { statfs } from "node:fs/promises";
 import { basename } from "node:path";
 import { writeSize } from "../../lib/size.ts";
@@ -33,7 +30,7 @@ import { isFromFuture } from "../../lib/elapsed.ts";
 
 export type ControlCall = {
   readonly onProgress: (says: string) => void;
-  /** Aborted when the client has left. */
+  /** Aborted when the client disconnects. */
   readonly signal: AbortSignal;
 };
 export type ControlOutcome = {
@@ -193,7 +190,7 @@ export class VaultControl {
     const { guest: name, by, reason, isForced } = request;
     const guest = this.#find(name);
     const from = await chooseSource(guest, request, onProgress);
-    // The only copy of the guest's work lies on that point, so a run continues in spite of damage.
+    // The only copy of the guest's work depends on that point, so a run continues in spite of damage.
     const base = "directory" in from ? guest.points.find(({ number }) => number === from.point) : undefined;
     if (base?.damage !== undefined) {
       onProgress(`warning: ${describeDamage(guest.name, base)}`);
@@ -268,12 +265,12 @@ export class VaultControl {
       const known = guests.map(({ name }) => name).slice(0, 10);
       throw new VaultRefusal(
         "NotFound",
-        `there is no guest ${wanted}; ${known.length === 0 ? "no source has sent any yet" : `guests are ${known.join(", ")}`}`,
+        `there is no VM ${wanted}; ${known.length === 0 ? "no source has sent any yet" : `VMs are ${known.join(", ")}`}`,
       );
     }
     if (found.length > 1) {
       const names = found.map(({ name, record }) => `${record.site}:${name}@${record.guest.uid}`).join(", ");
-      throw new VaultRefusal("BadRequest", `several guests are called ${wanted}: say ${names}`);
+      throw new VaultRefusal("BadRequest", `several VMs are named ${wanted}: use one of ${names}`);
     }
     return guest;
   }
@@ -282,7 +279,7 @@ export class VaultControl {
 function listDamage({ label, damagedPoints, record }: VaultGuest): readonly string[] {
   const point = record.start?.run?.point ?? 0;
   const ofRun = damagedPoints.includes(point) ? `; it was started here from point ${point}` : "";
-  const damage = `points of ${label} are damaged: ${damagedPoints.join(", ")}${ofRun}; \`twinrun vault verify ${label}\` says more`;
+  const damage = `points of ${label} are damaged: ${damagedPoints.join(", ")}${ofRun}; \`twinrun vault verify ${label}\` shows details`;
   return damagedPoints.length === 0 ? [] : [damage];
 }
 

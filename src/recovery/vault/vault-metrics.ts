@@ -1,4 +1,4 @@
-/** The figures of a vault, for Prometheus. Those of guests are read when somebody asks. */
+/** Prometheus metrics of a vault. Those of guests are collected at scrape time. */
 import { type VaultConfig } from "../api/vault-config.ts";
 import { type Counter, MetricsRegistry } from "../../platform/telemetry/metrics.ts";
 import { judgeFreshness } from "./guests/age-watch.ts";
@@ -26,7 +26,7 @@ export class VaultMetrics {
     this.#copyOf = copyOf;
     this.receivedBytes = this.#registry.counter({
       name: "twinrun_vault_received_bytes_total",
-      help: "What sources have sent for recovery points, as it came over the line.",
+      help: "Bytes received from source sites for recovery points, as transferred.",
       labelNames: ["site"],
     });
     this.refusals = this.#registry.counter({
@@ -36,7 +36,7 @@ export class VaultMetrics {
     });
     this.copiedBytes = this.#registry.counter({
       name: "twinrun_vault_copied_bytes_total",
-      help: "Layers of recovery points that have arrived in the S3 store.",
+      help: "Bytes of recovery point layers uploaded to the S3 store.",
       labelNames: ["site"],
     });
   }
@@ -44,34 +44,28 @@ export class VaultMetrics {
   write(): string {
     const guests = new MetricsRegistry();
     const gauge = gaugesOf(guests);
-    const age = gauge(
-      "twinrun_vault_guest_point_age_seconds",
-      "Since the instant that the newest recovery point shows.",
+    const age = gauge("twinrun_vault_guest_point_age_seconds", "Age of the latest recovery point.");
+    const objective = gauge(
+      "twinrun_vault_guest_objective_seconds",
+      "RPO: the maximum age of the latest recovery point.",
     );
-    const objective = gauge("twinrun_vault_guest_objective_seconds", "How old the newest recovery point may be.");
-    const late = gauge("twinrun_vault_guest_late", "1 while the newest recovery point is older than its objective.");
+    const late = gauge("twinrun_vault_guest_late", "1 while the latest recovery point is older than the RPO.");
     const outside = gauge(
       "twinrun_vault_guest_outside_objective_seconds",
-      "Seconds with a point older than the objective; the last 400 days.",
+      "Seconds of RPO violation in the last 400 days.",
     );
-    const points = gauge("twinrun_vault_guest_points", "Recovery points that are kept.");
-    const used = gauge("twinrun_vault_guest_used_bytes", "What the recovery points take on the vault's disk.");
+    const points = gauge("twinrun_vault_guest_points", "Number of stored recovery points.");
+    const used = gauge("twinrun_vault_guest_used_bytes", "Space used by the recovery points on the vault's disk.");
     const skew = gauge(
       "twinrun_vault_guest_source_ahead_seconds",
-      "How far the source's clock is ahead of the vault's.",
+      "Offset of the source's clock from the vault's; positive if it is ahead.",
     );
-    const tested = gauge(
-      "twinrun_vault_guest_test_passed",
-      "1 if the guest started from a point when that was tested last, else 0.",
-    );
+    const tested = gauge("twinrun_vault_guest_test_passed", "1 if the VM passed its last boot test, else 0.");
     const testedAt = gauge(
       "twinrun_vault_guest_test_timestamp_seconds",
-      "When a point was tested last, seconds since 1970.",
+      "Time of the last boot test, in seconds since 1970.",
     );
-    const copyAge = gauge(
-      "twinrun_vault_guest_copy_age_seconds",
-      "Since the instant that the newest point in the S3 store shows.",
-    );
+    const copyAge = gauge("twinrun_vault_guest_copy_age_seconds", "Age of the latest point in the S3 store.");
     const copyLate = gauge(
       "twinrun_vault_guest_copy_late",
       "1 while a point has waited to be copied for more than twice as long as configured.",
@@ -116,10 +110,10 @@ function gaugesOf(
 function writeWarnings(guests: readonly VaultGuest[]): string {
   const registry = new MetricsRegistry();
   const gauge = gaugesOf(registry);
-  const damaged = gauge("twinrun_vault_guest_damaged_points", "Kept points that are known to be damaged.");
+  const damaged = gauge("twinrun_vault_guest_damaged_points", "Stored points that are known to be damaged.");
   const unusual = gauge(
     "twinrun_vault_guest_unusual_change",
-    "1 for a day after the guest wrote far more incompressible data than usual.",
+    "1 for a day after the VM wrote far more incompressible data than usual.",
   );
   for (const guest of guests) {
     damaged(guest, guest.damagedPoints.length);

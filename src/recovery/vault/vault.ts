@@ -1,7 +1,7 @@
 /**
- * A vault: the guests whose recovery points it keeps, each in the folder of its site, and who may do what with them.
+ * The vault: its guests, each in the directory of its site, and access control for them.
  *
- *   DIRECTORY/SITE/UID/guest.json     what is known of the guest, see guest-record.ts
+ *   DIRECTORY/SITE/UID/guest.json     the guest's metadata, see guest-record.ts
  *   DIRECTORY/SITE/UID/store/         its points, see recovery/vault/store/point-manifest.ts
  *   DIRECTORY/SITE/UID/memory/        the guest's memory of some of them, see memory-store.ts
  *   DIRECTORY/SITE/UID/runs/TIME/     disks and console of a guest that was started here
@@ -52,7 +52,7 @@ export class Vault implements VaultHost {
   readonly #returns = new ClusterReturns();
   readonly #guests = new Map<string, VaultGuest>();
   readonly #creating = new Map<string, { readonly name: string; readonly guest: Promise<VaultGuest> }>();
-  /** Why a folder's guest is not served. */
+  /** The load error of each guest directory that is not served. */
   readonly #unreadable = new Map<string, string>();
   readonly #keyErrors: string[] = [];
   #config: VaultConfig;
@@ -77,7 +77,7 @@ export class Vault implements VaultHost {
     this.#ages = new AgeWatch(getConfig, listGuests, log);
   }
 
-  /** A guest whose files cannot be read is left alone, and the others are served. */
+  /** A guest whose files cannot be read is skipped, and the others are served. */
   static async open(config: VaultConfig, log: Log): Promise<Vault> {
     const vault = new Vault(config, log);
     await mkdir(config.directory, { recursive: true, mode: 0o700 });
@@ -109,7 +109,7 @@ export class Vault implements VaultHost {
     return [...this.#guests.values()].sort((one, other) => (key(one) < key(other) ? -1 : 1));
   }
 
-  /** What could not be read when the vault was started, for people. */
+  /** User-facing errors from startup. */
   get problems(): readonly string[] {
     return [...this.#unreadable.values(), ...this.#keyErrors];
   }
@@ -118,10 +118,7 @@ export class Vault implements VaultHost {
     const { uid, name } = hello.guest;
     const limits = this.#config.sites[site];
     if (limits === undefined) {
-      throw new VaultRefusal(
-        "NotAllowed",
-        `site ${site} may not send: name it under sites in the vault's configuration`,
-      );
+      throw new VaultRefusal("NotAllowed", `site ${site} may not send: add it to sites in the vault's configuration`);
     }
     const key = `${site}/${uid}`;
     const problem = this.#unreadable.get(key);
@@ -133,7 +130,7 @@ export class Vault implements VaultHost {
       if (known.name !== name) {
         throw new VaultRefusal(
           "BadRequest",
-          `guest ${uid} is called ${known.name} here, and not ${name}: a uid is never used anew`,
+          `VM ${uid} is named ${known.name} here, not ${name}: a uid must not be reused`,
         );
       }
       return known;
@@ -157,7 +154,7 @@ export class Vault implements VaultHost {
     try {
       const guest = await creating;
       this.#add(key, guest);
-      guest.log.info({ uid }, "a new guest");
+      guest.log.info({ uid }, "new VM registered");
       return guest;
     } finally {
       this.#creating.delete(key);
@@ -174,7 +171,7 @@ export class Vault implements VaultHost {
     return undefined;
   }
 
-  /** A site that an operator has named for a return need not be in the configuration. */
+  /** A site that an operator has named for a failback need not be in the configuration. */
   #isKnownSite(name: string): boolean {
     const returns = ({ record }: VaultGuest): boolean =>
       record.clusterReturns?.some(({ site }) => site === name) === true;
@@ -232,7 +229,7 @@ export class Vault implements VaultHost {
       const field = isOperator ? "operators" : "sites";
       throw new VaultRefusal(
         "NotAllowed",
-        `${service} ${name} may not read: name it under ${field} in the vault's configuration`,
+        `${service} ${name} may not read: add it to ${field} in the vault's configuration`,
       );
     }
     const assertOperator = (does: string): void => {
@@ -249,27 +246,27 @@ export class Vault implements VaultHost {
         isOperator || (start?.returning !== undefined && (point === undefined || point === start.returning.number)),
       findReturning: (uid) => (isOperator ? undefined : this.findReturning(name, uid)?.guest),
       followReturn: async (guest, wanted) => {
-        assertOperator("returns guests from a cluster");
+        assertOperator("may fail VMs back from a cluster");
         return wanted.tag === "returnCalledOff"
           ? this.#returns.callOff(guest, wanted.uid, wanted.unlessOvertaken)
           : this.#returns.advance(guest, { ...wanted, by: `${wanted.by} (operator ${name})`.slice(0, BY_LENGTH_MAX) });
       },
       startElsewhere: async (guest, { by: asker, reason, isPlanned = false }) => {
-        assertOperator("starts guests elsewhere");
+        assertOperator("may start VMs elsewhere");
         const by = `${asker} (operator ${name})`.slice(0, BY_LENGTH_MAX);
         return isPlanned ? this.moves.moveElsewhere(guest, by, reason) : this.#startElsewhere(guest, by, reason);
       },
       pin: async (guest, point) => {
-        assertOperator("has points pinned");
+        assertOperator("may pin points");
         return guest.pin(point);
       },
       noteTest: async (guest, test) => {
-        assertOperator("reports tests");
+        assertOperator("may report tests");
         return this.tests.noteOfCluster(guest, test);
       },
       takeBack: async (guest, point) => {
         if (isOperator) {
-          throw new VaultRefusal("NotAllowed", "only the site of a guest takes it back");
+          throw new VaultRefusal("NotAllowed", "only a VM's source site may confirm its failback");
         }
         return (findOpenReturn(guest.record) === undefined ? this.moves : this.#returns).takeBack(guest, point);
       },
@@ -281,7 +278,7 @@ export class Vault implements VaultHost {
     await Promise.all([...this.#guests.values()].map((guest) => guest.closeStores()));
   }
 
-  /** The points stay as they are, and guests that were started here run on. */
+  /** The points stay as they are, and guests that were started here keep running. */
   async close(): Promise<void> {
     this.#ages.close();
     await this.copies.close();
@@ -295,7 +292,7 @@ export class Vault implements VaultHost {
 
   async #startElsewhere(guest: VaultGuest, by: string, reason: string): Promise<number> {
     if (this.starts.stateOf(guest) !== undefined) {
-      throw new VaultRefusal("NotAllowed", `${guest.name} runs on the vault's own computer: stop it there first`);
+      throw new VaultRefusal("NotAllowed", `${guest.name} is running on the vault's host: stop it there first`);
     }
     const kept = await this.starts.keepStopped(guest);
     const generation = await guest.supersede({ by, reason, run: null });
@@ -304,7 +301,7 @@ export class Vault implements VaultHost {
     }
     const at = new Date().toISOString();
     await guest.history.add({ tag: "started", at, by, reason, generation, point: null });
-    guest.log.warn({ by, reason, generation }, "the guest is started elsewhere; its source is superseded");
+    guest.log.warn({ by, reason, generation }, "the VM was started elsewhere; its source is superseded");
     return generation;
   }
 
@@ -337,7 +334,7 @@ export class Vault implements VaultHost {
     try {
       this.#add(key, await VaultGuest.load(this.#optionsOf(key)));
     } catch (error) {
-      const says = `the guest in ${join(this.#config.directory, key)} cannot be read: ${error instanceof Error ? error.message : String(error)}`;
+      const says = `the VM in ${join(this.#config.directory, key)} cannot be read: ${error instanceof Error ? error.message : String(error)}`;
       this.#unreadable.set(key, says);
       this.#log.error({ error }, says);
     }

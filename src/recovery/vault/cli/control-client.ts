@@ -1,4 +1,4 @@
-/** Asks the vault that runs on this computer; see control-messages.ts. */
+/** Client for the control socket of the vault on this host; see control-messages.ts. */
 import { connect, type Socket } from "node:net";
 import { join } from "node:path";
 import { Failure } from "../../../lib/failure.ts";
@@ -41,7 +41,7 @@ export async function askVault<Request extends ControlRequest>(
       }
     }
   }
-  throw new ControlFailure({ code: "NotRunning" }, "the vault ended before it had answered; its log says why");
+  throw new ControlFailure({ code: "NotRunning" }, "the vault exited before it responded; see its log");
 }
 
 async function* readRest(lines: LineSplitter, chunks: AsyncIterator<Buffer>): AsyncGenerator<Buffer> {
@@ -60,12 +60,16 @@ function open(path: string): Promise<Socket> {
     socket.once("error", (cause: NodeJS.ErrnoException) => {
       const remedy =
         cause.code === "EACCES"
-          ? "only the user that the vault runs as may ask it: use sudo, or that user"
-          : "start it with twinrun vault --config FILE, and name the same file here";
+          ? "only the user that the vault runs as may connect: use sudo, or that user"
+          : "start it with twinrun vault --config FILE, and pass the same file here";
       reject(
-        new ControlFailure({ code: "NotRunning" }, `no vault answers at ${path} (${cause.code ?? ""}): ${remedy}`, {
-          cause,
-        }),
+        new ControlFailure(
+          { code: "NotRunning" },
+          `no vault is listening at ${path} (${cause.code ?? ""}): ${remedy}`,
+          {
+            cause,
+          },
+        ),
       );
     });
   });

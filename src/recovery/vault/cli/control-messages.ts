@@ -1,10 +1,11 @@
 /**
- * What people at the vault's computer ask the running vault, over the unix socket {@link CONTROL_SOCKET} in its run directory,
- * which only its user may open.
+ * Control protocol between the CLI and the running vault. It uses the unix socket {@link CONTROL_SOCKET} in the run
+ * directory, which only the vault's user may open.
  *
- * The client sends one line, JSON of a {@link ControlRequest}. The vault answers with lines of {@link ControlLine}: progress,
- * then the result or why there is none. After the result of an export come frames of recovery/core/wire/vault-wire.ts with the
- * disk, up to readEnd. A client that leaves breaks off what it asked for, unless that has already changed something.
+ * The client sends a {@link ControlRequest} as one line of JSON. The vault responds with lines of {@link ControlLine}:
+ * progress (`says` is the message), then the result or an error. The result of an export is followed by the disk in
+ * frames of recovery/core/wire/vault-wire.ts, up to readEnd. Disconnecting cancels a request, unless it has already
+ * changed something.
  *
  * Clients load this file. `import type` keeps the server out of them; with `import { type … }` Node would load the module.
  */
@@ -23,16 +24,18 @@ import type { PointSelector } from "../guests/point-selection.ts";
 export const CONTROL_SOCKET = "vault.sock";
 
 type Named = { readonly guest: string };
-/** A run by its name, or else a point. If neither is named, the guest's current run is meant if it has one. */
+/** Selects a run by name, or a point. Defaults to the guest's current run, if it has one. */
 type Source = Named & { readonly point: PointSelector; readonly run?: string | undefined };
 
 export type ControlRequest =
   | { readonly tag: "status" }
   | { readonly tag: "points"; readonly guest: string | null }
-  /** Which guests have points of one instant. */
+  /** Lists the members of a group that have points from the same instant. */
   | { readonly tag: "group"; readonly name: string; readonly point: PointSelector; readonly isStart?: boolean }
   | (Named & { readonly tag: "test"; readonly point: PointSelector })
-  /** What a start would do. With `continuesAt`, a current run continues if it lies on a point of that time, or on "any". */
+  /**
+   * Dry run of a start. With `continuesAt`, a current run continues if it is based on a point of that time, or on "any".
+   */
   | (Source & { readonly tag: "startPlan"; readonly continuesAt?: string | undefined })
   | { readonly tag: "runs"; readonly guest: string | null }
   | (Named & { readonly tag: "removeRun"; readonly run: string; readonly by: string })
@@ -67,7 +70,7 @@ export type VaultGuestStatus = {
   readonly uid: string;
   /** `NAME@UID` if a newer guest of the site has the same name. */
   readonly label?: string | undefined;
-  /** Why the vault refuses its points. */
+  /** The reason why the vault refuses its points. */
   readonly refusal?: string | undefined;
   readonly freshness: Freshness;
   readonly ageSeconds: number;
@@ -79,7 +82,7 @@ export type VaultGuestStatus = {
   readonly usedBytes: number;
   readonly lastTest: TestEvent | null;
   readonly start: GuestStart | null;
-  /** The state of a guest that is to run here; null for any other guest. */
+  /** The state of a guest that should run here; null for any other guest. */
   readonly run: { readonly isRunning: boolean; readonly problem?: string | undefined } | null;
   /** The state of the guest's copies in the S3 store; null if the vault makes no copies. */
   readonly copy: GuestCopyState | null;
@@ -91,7 +94,7 @@ export type GuestPoints = {
   readonly label?: string | undefined;
   readonly points: readonly (PointSummary & {
     readonly disks: readonly StoredDisk[];
-    /** When it was copied into the S3 store; null: it was not. */
+    /** The time of the copy to the S3 store; null if it was not copied. */
     readonly copiedAt: string | null;
     readonly damage?: StoredPoint["damage"];
   })[];
@@ -101,12 +104,12 @@ export type ReportRow = ObjectiveDay & {
   readonly site: string;
   readonly guest: string;
   readonly objectiveSeconds: number;
-  /** The first day of the report on which the guest was watched. */
+  /** The first day of the report on which the guest was monitored. */
   readonly from: string;
   readonly watchedPercent: number;
-  /** The share of the watched time that was within the objective; null if no time was watched. */
+  /** The share of the monitored time that was within the RPO; null if no time was monitored. */
   readonly withinObjectivePercent: number | null;
-  /** The instant that the newest point with frozen file systems shows; null where there is none. */
+  /** The time of the latest point with frozen file systems; null if there is none. */
   readonly frozenPointAt: string | null;
   readonly tests: readonly TestEvent[];
   readonly startsCount: number;
@@ -149,10 +152,10 @@ export type ControlResults = {
   readonly status: {
     readonly guests: readonly VaultGuestStatus[];
     readonly freeBytes: number;
-    /** The daily growth of all guests whose points were kept for long enough to measure it. */
+    /** The daily growth of all guests that have enough history to measure it. */
     readonly growthBytesPerDay: number;
     readonly problems: readonly string[];
-    /** Whether points are damaged, refused or unreadable, or copies fail. */
+    /** True if points are damaged, refused or unreadable, or copies fail. */
     readonly isFailing?: boolean | undefined;
   };
   readonly points: readonly GuestPoints[];
@@ -169,7 +172,7 @@ export type ControlResults = {
     readonly memory?: string | null | undefined;
   };
   readonly stop: { readonly guest: string; readonly directory: string | null };
-  /** `bytes` is what the last point took on the line. */
+  /** `bytes` is the transfer size of the last point. */
   readonly move: ControlResults["start"] & { readonly bytes: number; readonly durationSeconds: number };
   readonly return: ReturnedGuest & { readonly guest: string; readonly site: string };
   readonly verify: readonly VerifiedGuest[];

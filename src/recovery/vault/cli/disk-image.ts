@@ -1,4 +1,4 @@
-/** Writes the frames of a disk into a file that has its size and nothing else, so that zeros take no room. */
+/** Sparse image writer: writes a disk's frames into an empty file of its size, so that zeros take no space. */
 import { type FileHandle } from "node:fs/promises";
 import { promisify } from "node:util";
 import { zstdDecompress } from "node:zlib";
@@ -7,7 +7,7 @@ import { type VaultFrame } from "../../core/wire/vault-wire.ts";
 import { ControlFailure } from "./control-client.ts";
 
 const decompress = promisify(zstdDecompress);
-/** The smallest hole that file systems keep. */
+/** The smallest hole that file systems support. */
 const HOLE_BYTES = 4_096;
 const HOLE = Buffer.alloc(HOLE_BYTES);
 
@@ -28,7 +28,7 @@ export async function copyDiskFrames(
       }
     }
   }
-  throw new ControlFailure({ code: "NotRunning" }, "the vault ended before the disk was whole; its log says why");
+  throw new ControlFailure({ code: "NotRunning" }, "the vault exited before the disk was complete; see its log");
 }
 
 async function writeBlocks(frame: Extract<VaultFrame, { readonly tag: "blocks" }>, file: FileHandle): Promise<void> {

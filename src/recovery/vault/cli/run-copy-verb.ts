@@ -1,4 +1,4 @@
-/** Carries out the verbs that read copied points from the S3 store, on any computer. */
+/** Subcommands that read copied points from the S3 store. They work on any host. */
 import { mkdir } from "node:fs/promises";
 import { resolve } from "node:path";
 import { type CopiesReaderConfig } from "../../api/vault-config.ts";
@@ -58,20 +58,20 @@ async function restore({ command, config, terminal }: Verb, objects: ObjectStore
   }
 }
 
-/** Finds a guest by its name, by `SITE:NAME` where several sites have one of that name, or by its uid. */
+/** Finds a guest by its name, by `SITE:NAME` if several sites have one of that name, or by its uid. */
 function find(guests: readonly GuestCopies[], wanted: string): GuestCopies {
   const found = guests.filter(({ newest: { manifest } }) =>
     [manifest.guest.name, `${manifest.site}:${manifest.guest.name}`, manifest.guest.uid].includes(wanted),
   );
   const [guest] = found;
   if (guest === undefined) {
-    throw new CopyFailure("NotFound", `the store has no guest ${wanted}; \`twinrun vault copies\` lists all`);
+    throw new CopyFailure("NotFound", `the store has no VM ${wanted}; \`twinrun vault copies\` lists all`);
   }
   if (found.length > 1) {
     const names = found.map(
       ({ newest: { manifest } }) => `${manifest.site}:${manifest.guest.name} (${manifest.guest.uid})`,
     );
-    throw new CopyFailure("NotFound", `several guests are called ${wanted}: say ${names.join(", ")}`);
+    throw new CopyFailure("NotFound", `several VMs are named ${wanted}: use one of ${names.join(", ")}`);
   }
   return guest;
 }

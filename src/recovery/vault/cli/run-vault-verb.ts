@@ -1,4 +1,4 @@
-/** Carries out a verb for a person at the vault's computer: asks the running vault, and prints what it says. */
+/** Subcommands that send a request to the running vault and print the response. */
 import { open, rename, rm, writeFile } from "node:fs/promises";
 import { userInfo } from "node:os";
 import { createInterface } from "node:readline/promises";
@@ -37,7 +37,6 @@ export type VerbTerminal = {
 type Command = AskingCommand<VaultVerb>;
 type Verb = { readonly command: Command; readonly runDirectory: string; readonly terminal: VerbTerminal };
 
-/** How long a guest may take to shut itself down. */
 const STOP_MS = 180_000;
 
 export function openVerbTerminal(paint: Paint): VerbTerminal {
@@ -98,7 +97,7 @@ const RUNS: Readonly<Record<VaultVerb, (verb: Verb) => Promise<number>>> = {
   },
   "remove-run": async (verb) => {
     const { guest, run = "" } = verb.command;
-    await confirm(verb, [`What ${guest} wrote in run ${run} will be deleted. This may be the only copy.`]);
+    await confirm(verb, [`The data that ${guest} wrote in run ${run} will be deleted. This may be the only copy.`]);
     const result = await ask(verb, { tag: "removeRun", guest, run, by: nameCaller() });
     show(verb, result, () => [`${result.directory} was deleted`]);
     return 0;
@@ -134,7 +133,7 @@ async function listChosen(verb: Verb): Promise<readonly Chosen[]> {
   if (skippedCount > 0) {
     verb.terminal.say(`warning: newer points of ${guest} are damaged, and are skipped`);
   }
-  verb.terminal.say(`all guests of ${guest} have a point of ${at}: ${guests.map(({ name }) => name).join(", ")}`);
+  verb.terminal.say(`all VMs of ${guest} have a point from ${at}: ${guests.map(({ name }) => name).join(", ")}`);
   return guests.map(({ site, name, uid }) => ({
     guest: `${site}:${name}@${uid}`,
     point: { ...point, atMs: Date.parse(at) },
@@ -176,51 +175,51 @@ async function runStart(verb: Verb): Promise<number> {
     });
   }
   await confirm(verb, [
-    `${switches.has("group") ? `All guests of ${name}` : name} will run on this computer, and what they write stays here.`,
-    "Its source stands still as soon as it hears of that. Where it cannot hear of it, both may run: make sure that it does not.",
+    `${switches.has("group") ? `All VMs of ${name}` : name} will run on this host, and all new data stays here.`,
+    "The source site pauses its VM as soon as it is notified. If it is unreachable, make sure that the VM is not running there (split brain).",
   ]);
   const isForced = switches.has("force-owner");
   return forEachGuest(verb, planned, async (chosen) => {
     const started = await ask(verb, { tag: "start", ...chosen, by: nameCaller(), reason, isForced });
-    const since = chosen.run === undefined ? "" : ", with what it has written here since";
+    const since = chosen.run === undefined ? "" : ", with the data that it has since written here";
     show(verb, started, () => [
       `${oneLine(started.guest)} runs here, from the point of ${writeLocalTime(started.pointAt)}${since}`,
       ...(started.memory === undefined ? [] : [describeMemory(started.memory)]),
-      `its disks and the log of its console are in ${started.directory}`,
-      `its console is at ${started.sockets}/console.sock, its display (VNC) at ${started.sockets}/vnc.sock`,
+      `its disks and console log are in ${started.directory}`,
+      `its serial console is at ${started.sockets}/console.sock, its VNC console at ${started.sockets}/vnc.sock`,
     ]);
     return 0;
   });
 }
 
 const describeMemory = (whyNot: string | null): string =>
-  whyNot === null ? "it goes on from its memory" : `it boots, and does not go on from its memory: ${oneLine(whyNot)}`;
+  whyNot === null
+    ? "it resumes from saved memory"
+    : `it boots instead of resuming from saved memory: ${oneLine(whyNot)}`;
 
 async function runStop(verb: Verb): Promise<number> {
   const { guest, switches } = verb.command;
   const [isForced, givesBack] = [switches.has("force"), switches.has("give-back")];
   await confirm(verb, [
-    `${guest} will be ${isForced ? "switched off" : "shut down"} on this computer.`,
-    ...(givesBack ? ["Its source may run it again, with what it had: what was written here does not go there."] : []),
+    `${guest} will be ${isForced ? "powered off" : "shut down"} on this host.`,
+    ...(givesBack ? ["Its source site may run it again with its old data: changes made here are not sent back."] : []),
   ]);
   const request = { tag: "stop", guest, by: nameCaller(), isForced, givesBack, patienceMs: STOP_MS } as const;
   const { guest: name, directory } = await ask(verb, request);
-  const next = givesBack ? "`twinrun vault remove-run` deletes them" : "it goes on from there when it is started again";
+  const next = givesBack ? "`twinrun vault remove-run` deletes them" : "it continues from them at the next start";
   const kept = directory === null ? [] : [`its disks stay in ${directory}, and ${next}`];
-  show(verb, { guest: name, directory }, () => [`${oneLine(name)} does not run here`, ...kept]);
+  show(verb, { guest: name, directory }, () => [`${oneLine(name)} is not running here`, ...kept]);
   return 0;
 }
 
 async function runMove(verb: Verb): Promise<number> {
   const { guest, reason } = verb.command;
-  await confirm(verb, [
-    `${guest} will stand still at its site for a moment, and start on this computer with all that it had written.`,
-  ]);
+  await confirm(verb, [`${guest} will be paused at its source site, and start on this host without data loss.`]);
   const moved = await ask(verb, { tag: "move", guest, by: nameCaller(), reason });
   show(verb, moved, () => [
-    `${oneLine(moved.guest)} runs here ${writeAge(moved.durationSeconds * 1_000)} after it stood still at its site, and lacks nothing`,
-    `its disks and the log of its console are in ${moved.directory}`,
-    `its console is at ${moved.sockets}/console.sock, its display (VNC) at ${moved.sockets}/vnc.sock`,
+    `${oneLine(moved.guest)} runs here ${writeAge(moved.durationSeconds * 1_000)} after it was paused at its source site, with no data lost`,
+    `its disks and console log are in ${moved.directory}`,
+    `its serial console is at ${moved.sockets}/console.sock, its VNC console at ${moved.sockets}/vnc.sock`,
   ]);
   return 0;
 }
@@ -229,18 +228,18 @@ async function runReturn(verb: Verb): Promise<number> {
   const { guest, switches } = verb.command;
   const isForced = switches.has("force");
   await confirm(verb, [
-    `${guest} will be ${isForced ? "switched off" : "shut down"} on this computer, and start at its site with all that it has written.`,
+    `${guest} will be ${isForced ? "powered off" : "shut down"} on this host, and start at its source site without data loss.`,
   ]);
   const request = { tag: "return", guest, by: nameCaller(), isForced, patienceMs: STOP_MS } as const;
   const returned = await ask(verb, { ...request, allowsDamage: switches.has("allow-damaged") });
   show(verb, returned, () => [
-    `${oneLine(returned.guest)} is back at ${returned.site} ${writeAge(returned.durationSeconds * 1_000)} after it ended here`,
-    `${writeSize(returned.readBytes)} crossed the line for disks of ${writeSize(returned.diskBytes)}`,
+    `${oneLine(returned.guest)} is back at ${returned.site} ${writeAge(returned.durationSeconds * 1_000)} after it stopped here`,
+    `${writeSize(returned.readBytes)} transferred for disks of ${writeSize(returned.diskBytes)}`,
   ]);
   return 0;
 }
 
-/** The file stays empty until the disk is whole beside it, so that an export that was killed cannot pass for a disk. */
+/** The target stays empty until the temporary file is complete, so that a killed export cannot be mistaken for a disk. */
 async function runExport(verb: Verb): Promise<number> {
   const { guest, point, run, disk: wanted, to } = verb.command;
   const answer = await call(verb, { tag: "export", guest, point, run, disk: wanted });
@@ -290,7 +289,7 @@ function call<Request extends ControlRequest>(
   });
 }
 
-/** Prints in the output format that the command asks for. */
+/** Prints a result in the requested output format. */
 export function show(
   { command, terminal }: { readonly command: { readonly output: string }; readonly terminal: VerbTerminal },
   result: unknown,
@@ -313,10 +312,10 @@ async function confirm({ command, terminal }: Verb, explains: readonly string[])
     return;
   }
   if (!terminal.canAsk) {
-    const says = "nothing was done: this has to be confirmed, and standard input is no terminal; give --yes";
+    const says = "nothing was done: confirmation is required, and standard input is not a terminal; pass --yes";
     throw new NotConfirmed({ code: "NotConfirmed" }, says);
   }
-  if (!/^y(es)?$/i.test((await terminal.ask("Go on? [y/N]")).trim())) {
+  if (!/^y(es)?$/i.test((await terminal.ask("Continue? [y/N]")).trim())) {
     throw new NotConfirmed({ code: "NotConfirmed" }, "nothing was done");
   }
 }

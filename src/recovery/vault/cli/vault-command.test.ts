@@ -5,7 +5,7 @@ import { parseVaultCommand } from "./vault-command.ts";
 const now = new Date("2026-03-02T10:30:00").getTime();
 const parse = (line: string): unknown => parseVaultCommand(line.split(" "), now);
 
-test("a vault is served, or asked", () => {
+test("parses the server command and the subcommands", () => {
   expect(parse("--config /etc/vault.yaml")).toEqual({ tag: "serve", configPath: "/etc/vault.yaml" });
   expect(parse("status")).toMatchObject({ tag: "status", configPath: "/etc/twinrun/vault.yaml", output: "table" });
   expect(parse("test shop/web --at 10:00")).toMatchObject({ guest: "shop/web", point: { atMs: now - 1_800_000 } });
@@ -17,7 +17,7 @@ test.each(["failback", "return"])("%s starts a failback", (verb) => {
   expect(parse(`${verb} web --yes`)).toMatchObject({ tag: "failback", guest: "web" });
 });
 
-describe("a command line that is wrong says what would be right", () => {
+describe("an invalid command line is reported with the fix", () => {
   test.each([
     ["--reason fire", ["--reason", "start"]],
     ["--yes", ["--yes", "start", "stop"]],

@@ -73,7 +73,7 @@ export const VAULT_PROGRAM = {
 
 type Values = FlagValues<typeof VAULT_PROGRAM.flags>;
 type Verb = Exclude<keyof typeof VAULT_PROGRAM.commands, "">;
-/** The verbs that ask the S3 store rather than a vault. */
+/** The verbs that query the S3 store rather than a vault. */
 export type CopyVerb = "copies" | "restore";
 export type VaultVerb = Exclude<Verb, CopyVerb>;
 
@@ -109,7 +109,7 @@ export function parseVaultCommand(args: readonly string[], nowMs: number): Vault
     return { tag: "serve", configPath: config };
   }
   if (reason.length > REASON_LENGTH_MAX) {
-    throw new FlagFailure(`--reason must have ${REASON_LENGTH_MAX} characters at most`);
+    throw new FlagFailure(`--reason must be at most ${REASON_LENGTH_MAX} characters long`);
   }
   const asked = {
     configPath: config,
@@ -130,12 +130,12 @@ function parsePoint(verb: Verb, values: Values, nowMs: number): PointSelector {
   assertPointFlags(verb, values);
   const { at, point } = values;
   if (values.run !== undefined && [at, point, values.group].some((value) => value !== undefined)) {
-    throw new FlagFailure("--run selects the disks of one guest: leave out --at, --point and --group");
+    throw new FlagFailure("--run selects the disks of one VM: omit --at, --point and --group");
   }
   const atMs = at === undefined ? undefined : parsePastTime(at, nowMs);
   if (at !== undefined && atMs === undefined) {
     throw new FlagFailure(
-      `--at must be a moment of the past such as 14:05, "2026-01-31 14:05" or 10m, not ${at}; ` +
+      `--at must be a time in the past such as 14:05, "2026-01-31 14:05" or 10m, not ${at}; ` +
         "the day must exist, and a time that daylight saving time repeats needs its UTC offset, such as +01:00",
     );
   }
@@ -144,13 +144,13 @@ function parsePoint(verb: Verb, values: Values, nowMs: number): PointSelector {
 
 function assertPointFlags(verb: Verb, { at, point, group }: Values): void {
   if (at !== undefined && point !== undefined) {
-    throw new FlagFailure("--at and --point both choose a point: leave out one of them");
+    throw new FlagFailure("--at and --point both select a point: omit one of them");
   }
   if (group === true && point !== undefined) {
-    throw new FlagFailure("--point is the number of one guest's point: with --group say the time of the points (--at)");
+    throw new FlagFailure("--point selects a point of one VM: with --group, use --at");
   }
   if (group !== true && verb === "points" && at !== undefined) {
-    throw new FlagFailure("points lists all of a guest: --at goes with --group there");
+    throw new FlagFailure("points lists all points of a VM: it accepts --at only with --group");
   }
 }
 

@@ -35,7 +35,7 @@ const web: VaultGuestStatus = {
 };
 
 describe("status", () => {
-  test("has a line for each guest, and what cannot be read", () => {
+  test("has a row for each VM, and lists read errors", () => {
     const start = { generation: 1, by: "ann", reason: "flood", at: "2026-05-02T10:00:00Z", run: null };
     const moved: VaultGuestStatus = { ...web, guest: "shop/db", isConnected: false, lastTest: null, start };
     const lines = writeStatus(
@@ -47,7 +47,7 @@ describe("status", () => {
   });
 });
 
-test("copies have a column, and what keeps them from being made is said", () => {
+test("has a column for copies, and lists copy errors", () => {
   const newest = { number: 7, at: "2026-05-02T09:00:00Z", keptAt: "", copiedAt: "", lockedUntil: "" };
   const guests: readonly VaultGuestStatus[] = [
     { ...web, copy: { newest, isLate: false, waitingBytes: 0, problem: null } },
@@ -60,7 +60,7 @@ test("copies have a column, and what keeps them from being made is said", () => 
   expect(lines.slice(5)).toEqual([textWith("shop/web", "no room")]);
 });
 
-test("the report is a table for people and CSV for programs, in which texts stay whole", () => {
+test("the report is a table, or CSV that preserves text fields", () => {
   const costs = { point: 9, durationSeconds: 4.5, bytes: 4096 };
   const row: ReportRow = {
     site: "hamburg",

@@ -1,4 +1,4 @@
-/** What the vault's verbs print. Pure. */
+/** Output formatting for the vault's subcommands. Pure. */
 import { writeAge } from "../../../lib/age.ts";
 import { writeCell } from "../../../lib/csv.ts";
 import { type Paint } from "../../../lib/colors.ts";
@@ -37,7 +37,7 @@ const DAYS_TOLD_MAX = 365;
 function writeTimeLeft(freeBytes: number, growthBytesPerDay: number): string {
   const days = Math.floor(freeBytes / growthBytesPerDay);
   return growthBytesPerDay > 0 && days <= DAYS_TOLD_MAX
-    ? `, which is enough for ${days} days at the present growth`
+    ? `, which is enough for ${days} days at the current growth rate`
     : "";
 }
 
@@ -73,7 +73,7 @@ export function writeStatus(
     ...(guests.some(({ copy }) => copy !== null) ? [copyColumn(nowMs)] : []),
   ];
   return [
-    ...(guests.length === 0 ? ["no source has sent a guest yet"] : writeTable(columns, guests, { paint })),
+    ...(guests.length === 0 ? ["no source site has sent a VM yet"] : writeTable(columns, guests, { paint })),
     ...["", `${writeSize(freeBytes)} free on the vault's disk${writeTimeLeft(freeBytes, growthBytesPerDay)}`],
     ...problems.map(oneLine),
     ...listCopyProblems(guests),
@@ -83,7 +83,7 @@ export function writeStatus(
 const copyColumn = (nowMs: number): Column<VaultGuestStatus> => ({
   head: "COPIED",
   cell: ({ copy }) => {
-    const waiting = copy === null || copy.waitingBytes === 0 ? "" : `, ${writeSize(copy.waitingBytes)} on the way`;
+    const waiting = copy === null || copy.waitingBytes === 0 ? "" : `, ${writeSize(copy.waitingBytes)} pending`;
     return `${copy?.newest ? `${writeAge(nowMs - Date.parse(copy.newest.at))} ago` : "none yet"}${waiting}`;
   },
   paint: ({ copy }) => (copy === null ? undefined : copy.isLate || copy.problem !== null ? "bad" : "good"),
@@ -161,7 +161,7 @@ export function writeStartPlan({
     ? [start]
     : [
         start,
-        `It will lack what it wrote here in run ${leftRun}. That run stays available to start and export with --run.`,
+        `It will not have the data that it wrote here in run ${leftRun}. That run stays available to start and export with --run.`,
       ];
 }
 
@@ -176,7 +176,7 @@ const copyColumns = (nowMs: number, listed: readonly CopyRow[] = []): readonly C
   { head: "LOCKED UNTIL", cell: ({ lockedUntil }) => writeLocalTime(lockedUntil) },
 ];
 
-/** Writes a table with the newest copied point of each guest. */
+/** Formats a table with the newest copied point of each guest. */
 export function writeCopiedGuests(rows: readonly CopyRow[], nowMs: number): readonly string[] {
   const columns = [
     ...copyColumns(nowMs),
@@ -207,7 +207,7 @@ export function writeVerifiedPoints({ guest, readBytes, badPoints }: VerifiedGue
         : `; the S3 store has ${what}: twinrun vault restore ${guest} --point ${copy.number} --to DIRECTORY`;
     return `\n  point ${number}: ${oneLine(problem + says)}`;
   });
-  return `${oneLine(guest)}: ${writeSize(readBytes)} read, ${bad.length === 0 ? "all points are good" : `damaged:${bad.join("")}`}`;
+  return `${oneLine(guest)}: ${writeSize(readBytes)} read, ${bad.length === 0 ? "all points are intact" : `damaged:${bad.join("")}`}`;
 }
 
 export const writeTest = ({ result, message, durationSeconds, evidence, pointAt }: TestEvent): readonly string[] => [
@@ -238,7 +238,7 @@ export function writeReportTable(rows: readonly ReportRow[], paint: Paint): read
     { head: "STARTS", cell: ({ startsCount }) => String(startsCount) },
     { head: "MOVES", cell: ({ moves }) => String(moves.length) },
   ];
-  return rows.length === 0 ? ["no source has sent a guest yet"] : writeTable(columns, rows, { paint });
+  return rows.length === 0 ? ["no source site has sent a VM yet"] : writeTable(columns, rows, { paint });
 }
 
 const leaveOut = (columnsCount: number): readonly string[] => Array.from({ length: columnsCount }, () => "");

@@ -1,6 +1,6 @@
 /**
- * Knows how old the newest point of each guest is, and says when that exceeds its objective, which a dead source cannot
- * do. The seconds outside of the objective are kept for reports; time that was not watched is a gap there.
+ * RPO monitor: logs when a guest's latest point is older than its RPO, which a dead source cannot report itself. The
+ * seconds in violation are stored for reports; unmonitored time is a gap there.
  */
 import { type VaultConfig } from "../../api/vault-config.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
@@ -13,13 +13,13 @@ import { elapsedSince } from "../../../lib/elapsed.ts";
 export type Freshness = "Fresh" | "Late" | "NotWatched";
 
 const LOOK_EVERY_MS = 5_000;
-/** A longer gap between two looks, as after a suspend, counts as not watched. */
+/** A longer gap between two checks, as after a suspend, counts as unmonitored. */
 const PAUSE_MS_MAX = 60_000;
 const REPEAT_MS = 3_600_000;
 const SAVE_EVERY_MS = 300_000;
 const SKEW_MS_MAX = 5_000;
 
-/** A guest that runs elsewhere by now has no source whose points could be late. */
+/** A guest that was failed over has no source whose points could be late. */
 export function judgeFreshness(config: VaultConfig, guest: VaultGuest, nowMs: number): Freshness {
   if (configOf(config, guest)?.isWatched === false || guest.record.start !== null) {
     return "NotWatched";
@@ -81,7 +81,7 @@ export class AgeWatch {
     if (freshness !== "Late") {
       if (toldAtMs !== undefined) {
         this.#lateGuests.delete(guest);
-        guest.log.info({}, "its newest recovery point is within its objective again");
+        guest.log.info({}, "the latest recovery point is within the RPO again");
       }
       return;
     }
@@ -91,9 +91,11 @@ export class AgeWatch {
     this.#lateGuests.set(guest, nowMs);
     const { heardAt } = guest.record;
     const objectiveSeconds = objectiveSecondsOf(this.#config(), guest);
-    const source = guest.isConnected ? "its source is connected and says why" : `its source is not connected`;
+    const source = guest.isConnected
+      ? "its source is connected; check its status there"
+      : `its source is not connected`;
     const ageSeconds = Math.round(guest.ageMs(nowMs) / 1_000);
-    const says = `no recovery point for ${writeAge(ageSeconds * 1_000)}, and the objective is ${writeAge(objectiveSeconds * 1_000)}: ${source}`;
+    const says = `no recovery point for ${writeAge(ageSeconds * 1_000)}, and the RPO is ${writeAge(objectiveSeconds * 1_000)}: ${source}`;
     guest.log.warn({ ageSeconds, objectiveSeconds, heardAt }, says);
   }
 
@@ -101,7 +103,7 @@ export class AgeWatch {
     const { sourceAheadMs } = guest.record;
     const isSkewed = Math.abs(sourceAheadMs) > SKEW_MS_MAX;
     if (isSkewed && !this.#skewedGuests.has(guest)) {
-      const says = `the clock of its source is ${writeAge(Math.abs(sourceAheadMs))} ${sourceAheadMs > 0 ? "ahead" : "behind"}: set the clocks of both by NTP`;
+      const says = `the clock of its source is ${writeAge(Math.abs(sourceAheadMs))} ${sourceAheadMs > 0 ? "ahead" : "behind"}: synchronize both clocks with NTP`;
       guest.log.warn({ sourceAheadMs }, says);
       this.#skewedGuests.add(guest);
     } else if (!isSkewed) {
@@ -112,7 +114,7 @@ export class AgeWatch {
   async #save(): Promise<void> {
     for (const guest of this.#listGuests()) {
       await guest.history.save().catch((error: unknown) => {
-        this.#log.error({ error }, "how old the points were cannot be kept for the report");
+        this.#log.error({ error }, "cannot save the RPO history");
       });
     }
   }

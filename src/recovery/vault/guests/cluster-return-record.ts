@@ -1,18 +1,18 @@
-/** What a guest's record says of its returns from a cluster (cluster-returns.ts), and what follows from that. Pure. */
+/** Queries and updates of the cluster failbacks in a guest's record; see cluster-returns.ts. Pure. */
 import { type Whereabouts } from "../../../replication/core/journal/recovery-order.ts";
 import { type ClusterReturn, type GuestRecord, hasBegunReturn } from "./guest-record.ts";
 
-/** Returns that were called off are remembered so that a late request cannot begin them again; only so many of them. */
+/** The number of cancelled failbacks that are retained, so that a late request cannot restart them. */
 const CALLED_OFF_MAX = 16;
 
 export const findClusterReturn = ({ clusterReturns = [] }: GuestRecord, uid: string): ClusterReturn | undefined =>
   clusterReturns.find((each) => each.uid === uid);
 
-/** The return that is under way. Another start of the guest, or giving it back, ends it. */
+/** The failback in progress. Another start of the guest, or `--give-back`, ends it. */
 export const findOpenReturn = ({ clusterReturns = [], start }: GuestRecord): ClusterReturn | undefined =>
   clusterReturns.find(({ end, generation }) => end === undefined && generation === start?.generation);
 
-/** Why the cluster of this return has to let the guest stand still; null if it may run it. */
+/** The location that supersedes the cluster of this failback; null if that cluster may run the guest. */
 export function findSiteBeyond(record: GuestRecord, own: ClusterReturn): Whereabouts | null {
   if (own.end === "CalledOff") {
     return null;
@@ -31,7 +31,9 @@ export function withClusterReturn(record: GuestRecord, own: ClusterReturn): Gues
   return { ...record, clusterReturns: all.filter((each) => !forgotten.includes(each)) };
 }
 
-/** The guest's site is offered no point any more. Its disks may hold a part of one, so it is not simply given the guest back. */
+/**
+ * Withdraws the offered point. The source site's disks may hold part of it, so the site is not allowed to run the guest.
+ */
 export function withReturnCalledOff(record: GuestRecord, own: ClusterReturn): GuestRecord {
   const { start } = record;
   const isOpen = start !== null && findOpenReturn(record) === own;
@@ -40,7 +42,7 @@ export function withReturnCalledOff(record: GuestRecord, own: ClusterReturn): Gu
   return withClusterReturn(without, { ...own, left: undefined, end: "CalledOff" });
 }
 
-/** The ids of the points that retention has to leave: the one that the site is to get, and those that it may hold now. */
+/** The ids of the points that retention must preserve: the offered one, and those that the site may hold now. */
 export function listReturnPoints(record: GuestRecord): readonly string[] {
   const offered = record.start?.returning?.id;
   return [...(findOpenReturn(record)?.heldPoints ?? []), ...(offered === undefined ? [] : [offered])];

@@ -1,6 +1,6 @@
 /**
- * A guest goes back from the cluster in which it was recovered. The vault and what writes the disks at its site are real; the
- * operator and the couriers are played.
+ * Failback from the cluster in which a guest was recovered. The vault and the disk writer at the source site are real;
+ * the operator and the couriers are fakes.
  */
 import { afterAll, beforeAll, expect, jest, test } from "@jest/globals";
 import { randomBytes, randomUUID } from "node:crypto";
@@ -29,7 +29,7 @@ const operator = { service: "operator", name: "twinrun" } as const;
 type Peer = typeof home | typeof cluster | typeof operator;
 
 let bench: VaultBench;
-/** What the guest has written, wherever it runs. */
+/** The guest's disk content, wherever it runs. */
 const disk = randomBytes(diskBytes);
 let generation = 0;
 
@@ -94,9 +94,9 @@ async function write(courier: VaultPeer, offset: number, lastOf?: string): Promi
   disk.set(data, offset);
   await courier.send(encodeBlocks(0, [{ offset, bytes: data.length }], data));
   courier.endPoint(randomUUID(), lastOf === undefined ? {} : { lastOf });
-  // The answer to a last point may be overtaken by the news that the guest has left.
+  // The notification that the guest has left may arrive before the response to its last point.
   while (lastOf !== undefined && !JSON.stringify(await courier.hear()).includes("superseded")) {
-    // The other answer.
+    // The other response.
   }
   if (lastOf === undefined) {
     await courier.expect("pointKept");
@@ -121,7 +121,7 @@ async function bringHome(point: { readonly number: number; readonly id: string }
   });
 }
 
-/** Leads a return up to the moment at which the guest is told to stand still. */
+/** Advances a failback until the cluster is told to pause the guest. */
 async function leadToStop(uid: string): Promise<{ readonly courier: VaultPeer; readonly lastOf: string }> {
   expect(await follow(uid)).toBe("Sending");
   const courier = await connectCluster(uid);
@@ -143,7 +143,7 @@ async function restart(): Promise<void> {
   await bench.start(config);
 }
 
-test("only an operator asks for a return, and only for the guest's last start", async () => {
+test("only an operator may request a failback, and only for the VM's last start", async () => {
   expect((await ask(home, wish("r0"), "refused")).message).toEqual(textWith());
   expect((await ask(home, { tag: "returnCalledOff", guest: "web", uid: "r0" }, "refused")).code).toBe("NotAllowed");
   expect((await ask(cluster, clusterHello("r0"), "refused")).message).toEqual(textWith());
@@ -153,7 +153,7 @@ test("only an operator asks for a return, and only for the guest's last start", 
   expect(await follow("late")).toBe("CalledOff");
 });
 
-test("a return is called off after the guest's last point, and its site does not get the guest", async () => {
+test("cancelling a failback after the last point does not release the VM to its site", async () => {
   const { courier, lastOf } = await leadToStop("r1");
   expect((await ask(cluster, { tag: "guestsWanted", name: null }, "guests")).guests).toEqual([]);
   await write(courier, 2 * MIB, lastOf);
@@ -170,7 +170,7 @@ test("a return is called off after the guest's last point, and its site does not
   expect(bench.vault?.guests[0]?.record.start?.wasReturning).toBe(true);
 });
 
-test("a guest returns by the difference through a vault that is restarted, and stays stopped in the cluster", async () => {
+test("an incremental failback survives a vault restart, and the VM stays stopped in the cluster", async () => {
   await leadToStop("r2");
   await restart();
   expect(await askWhere(cluster, "r2")).toBeNull();
@@ -202,7 +202,7 @@ test("a guest returns by the difference through a vault that is restarted, and s
   await ask(home, helloOf("web", diskBytes, { term: 3 }), "welcome");
 });
 
-test("a disk that has grown is named, and another start ends the return and stops the guest in the cluster", async () => {
+test("a grown disk is reported, and another start ends the failback and stops the VM in the cluster", async () => {
   await recover();
   await follow("r3");
   const courier = await bench.connect(cluster.service, cluster.name);
@@ -216,7 +216,7 @@ test("a disk that has grown is named, and another start ends the return and stop
   expect((await askWhere(home, "web"))?.returnPoint).toBeUndefined();
 });
 
-test("a deletion leaves the guest of an overtaken return standing still, and a call-off lets it run", async () => {
+test("deleting an overtaken failback leaves the VM paused, and cancelling it resumes the VM", async () => {
   const deleted = { tag: "returnCalledOff", guest: "web", uid: "r3", unlessOvertaken: true } as const;
   expect((await ask(operator, deleted, "returnProgress")).phase).toBe("Overtaken");
   expect(await askWhere(cluster, "r3")).toMatchObject({ reason: "fire" });
@@ -231,7 +231,7 @@ test("a deletion leaves the guest of an overtaken return standing still, and a c
 test("a site reads only the offered point, and with the disks that the guest had then", async () => {
   await follow("r5");
   const first = await connectCluster("r5");
-  // The disk was larger in the last point, so the vault has begun it anew.
+  // The disk was larger in the last point, so the vault has started a new chain.
   await first.send(encodeBlocks(0, [{ offset: 0, bytes: diskBytes }], disk));
   await write(first, 8192);
   await askWhere(home, "web");
@@ -255,7 +255,7 @@ test("a site reads only the offered point, and with the disks that the guest had
   expect(readFileSync(sitePath()).equals(disk)).toBe(true);
 });
 
-test("a return that the vault does not know is not taken for a new guest", async () => {
+test("an unknown failback is not mistaken for a new VM", async () => {
   const hello = helloOf(`return-${randomUUID()}-k3x`, diskBytes);
   expect((await ask(home, hello, "refused")).message).toEqual(textWith(varying(/return-\S+/)));
 });

@@ -1,17 +1,18 @@
 /**
- * Guests that were recovered in a cluster, and go back to their site. The cluster's courier adds points to the very series that the
- * guest came from, so the layers know what has changed, and the site takes them as it takes those of a guest that ran here
+ * Failback of guests that were recovered in a cluster. The cluster's courier appends points to the guest's original
+ * series, so the layers record the changes, and the source site reads them as for a guest that ran here
  * (planned-moves.ts).
  *
- *   Sending     the courier compares the cluster's disks with the newest point, and sends what differs
- *   Copying     the site brings its disks to the newest point while the guest runs on; again if much was written meanwhile
- *   Stopping    the guest stands still in the cluster, and its last point is on its way
- *   Finishing   the site brings its disks to that point
- *   Returned    the site has said that it has it: the guest is its own again, and stands still in the cluster for good
- *   Overtaken   the guest was started anew or given back meanwhile, and stands still in the cluster until the return is called off
+ *   Sending     the courier compares the cluster's disks with the latest point, and sends the differences
+ *   Copying     the site syncs its disks to the latest point while the guest runs; repeated if much was written meanwhile
+ *   Stopping    the guest is paused in the cluster, and its last point is in transit
+ *   Finishing   the site syncs its disks to that point
+ *   Returned    the site has confirmed the point and owns the guest again; it stays paused in the cluster permanently
+ *   Overtaken   the guest was restarted or given back meanwhile; it is paused in the cluster until the failback is cancelled
  *
- * The operator repeats its request every few seconds, and each request takes the next step that is due. Every step is one change of
- * the guest's record, except Stopping: if this process ends then, the guest goes on in the cluster and is stopped once more.
+ * The operator repeats its request every few seconds, and each request runs the next step that is due. Every step is
+ * one update of the guest's record, except Stopping: if this process exits then, the guest resumes in the cluster and
+ * is paused again.
  */
 import { writeAge } from "../../../lib/age.ts";
 import { writeSize } from "../../../lib/size.ts";
@@ -24,9 +25,9 @@ import { VaultRefusal } from "./vault-refusal.ts";
 import { type ReturnProgress, type ReturnWanted } from "../../../replication/core/journal/recovery-order.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
-/** With more than this left to cross the line, the site gets another point while the guest runs. */
+/** With a larger backlog, the site gets another point while the guest runs. */
 const LEFT_BYTES_MAX = 32 * 1024 * 1024;
-/** A guest that writes faster than the line carries would never be stopped without this limit. */
+/** A guest that writes faster than the WAN link can replicate would never be stopped without this limit. */
 const ROUNDS_MAX = 4;
 
 type Stop = { readonly giveUp: AbortController; readonly done: Promise<void> };
@@ -37,14 +38,14 @@ const refuse = (says: string): never => {
 
 export class ClusterReturns {
   readonly #stops = new Map<VaultGuest, Stop>();
-  /** When the last point of a return has last failed to come, by the return's uid. */
+  /** The time at which a failback last failed to get its final point, by uid. */
   readonly #failedAtMs = new Map<string, number>();
-  /** What to take from the guest's `readBytes` to get those of a return, by its uid. */
+  /** The baseline of the guest's `readBytes` for each failback, by uid. */
   readonly #readBefore = new Map<string, number>();
-  /** Hosts need a while to ask a vault that has just started. */
+  /** Hosts need a while to poll a vault that has just started. */
   readonly #begunAtMs = Date.now();
 
-  /** Begins the return or goes on with it. Throws a {@link VaultRefusal} with the remedy. */
+  /** Starts or continues the failback. Throws a {@link VaultRefusal} with the remedy. */
   async advance(guest: VaultGuest, wanted: Omit<ReturnWanted, "tag" | "guest">): Promise<ReturnProgress> {
     if (findClusterReturn(guest.record, wanted.uid) === undefined) {
       await this.#open(guest, wanted);
@@ -56,7 +57,9 @@ export class ClusterReturns {
     return this.#describe(guest, wanted.uid);
   }
 
-  /** The guest goes on in the cluster, unless its site has it already. A return that never began cannot begin afterwards. */
+  /**
+   * Resumes the guest in the cluster, unless its site already owns it. A failback that never started cannot start afterwards.
+   */
   async callOff(guest: VaultGuest, uid: string, unlessOvertaken = false): Promise<ReturnProgress> {
     const wasOpen = findOpenReturn(guest.record)?.uid === uid;
     await guest.change((record) => {
@@ -66,7 +69,7 @@ export class ClusterReturns {
     });
     if (wasOpen && findClusterReturn(guest.record, uid)?.end === "CalledOff") {
       await this.#letGoOn(guest);
-      guest.log.warn({ uid }, "the guest's return is called off; it goes on in its cluster");
+      guest.log.warn({ uid }, "failback cancelled; the VM continues in its cluster");
     }
     return isOvertaken(guest.record, uid)
       ? { phase: "Overtaken", readBytes: findClusterReturn(guest.record, uid)?.readBytes ?? 0 }
@@ -80,7 +83,7 @@ export class ClusterReturns {
       const [open, { start }] = [findOpenReturn(record), record];
       const returning = start?.returning;
       if (open === undefined || start === null || returning?.number !== point) {
-        return refuse(`${guest.name} does not return to point ${point} any more`);
+        return refuse(`${guest.name} is no longer failing back to point ${point}`);
       }
       const own = { ...open, readBytes: this.#countRead(guest, open) };
       if (returning.isAhead !== true) {
@@ -94,7 +97,7 @@ export class ClusterReturns {
     }
   }
 
-  /** Guests that stand still for their last point go on. */
+  /** Resumes the guests that are paused for their last point. */
   async close(): Promise<void> {
     await Promise.all([...this.#stops.keys()].map((guest) => this.#endStop(guest)));
   }
@@ -106,7 +109,7 @@ export class ClusterReturns {
         return record;
       }
       assertInCluster(record, wanted);
-      // An earlier return of the same start was given up by the cluster while this vault did not answer.
+      // The cluster may have abandoned an earlier failback of the same start while this vault was unreachable.
       const earlier = findOpenReturn(record);
       const newest = guest.points.slice(0, 1);
       const [at, afterPoint, heldPoints] = [
@@ -119,12 +122,12 @@ export class ClusterReturns {
     });
     this.#readBefore.set(uid, guest.readBytes);
     await this.#letGoOn(guest);
-    guest.log.warn({ by, uid }, "the guest is to return from a cluster to its site");
+    guest.log.warn({ by, uid }, "failback from a cluster to the source site requested");
   }
 
   async #letGoOn(guest: VaultGuest): Promise<void> {
     await this.#endStop(guest);
-    await guest.dismissCourier(new VaultRefusal("NotAllowed", `the return of ${guest.name} was called off`));
+    await guest.dismissCourier(new VaultRefusal("NotAllowed", `the failback of ${guest.name} was cancelled`));
   }
 
   async #endStop(guest: VaultGuest): Promise<void> {
@@ -135,7 +138,7 @@ export class ClusterReturns {
 
   async #takeStep(guest: VaultGuest, open: ClusterReturn): Promise<void> {
     const offered = findIntactOffer(guest);
-    // A site that is not there gets no point offered, so that it can still be given the guest back as it was.
+    // An unreachable site is not offered a point, so that `--give-back` remains possible.
     if (!isSiteAsking(guest) || (offered !== undefined && open.arrivedPoint !== offered.number)) {
       return;
     }
@@ -157,7 +160,7 @@ export class ClusterReturns {
     const done = this.#stop(guest, open, giveUp.signal)
       .catch((error: unknown) => {
         this.#failedAtMs.set(open.uid, Date.now());
-        guest.log.warn({ error }, "the guest goes on in its cluster for now");
+        guest.log.warn({ error }, "the VM continues in its cluster for now");
       })
       .finally(() => {
         guest.endMove(open.uid);
@@ -167,11 +170,11 @@ export class ClusterReturns {
   }
 
   async #stop(guest: VaultGuest, { uid, by }: ClusterReturn, signal: AbortSignal): Promise<void> {
-    const last = guest.beginMove(by, `it returns to ${guest.record.site}`);
+    const last = guest.beginMove(by, `it is failing back to ${guest.record.site}`);
     const left = guest.findOtherSite(uid) ?? undefined;
     const point = await awaitLastPoint(last, signal);
     if (point === undefined) {
-      return refuse("its last point has not come");
+      return refuse("its last point did not arrive");
     }
     const returning = { number: point.number, id: point.id, by, since: left?.at ?? point.at };
     await guest.change((record) => {
@@ -180,13 +183,13 @@ export class ClusterReturns {
     });
   }
 
-  /** After a stop that came to nothing the guest runs for as long as it stood. */
+  /** After a failed stop, the guest runs for as long as it was paused. */
   #isResting({ uid }: ClusterReturn): boolean {
     return elapsedSince(this.#failedAtMs.get(uid) ?? -Infinity, Date.now()) < MOVE_MS_MAX;
   }
 
   #countRead(guest: VaultGuest, { uid, readBytes }: ClusterReturn): number {
-    // The guest's count begins with this process, and the return's count in the record goes on from the one before.
+    // The guest's counter starts with this process, whereas the failback's stored counter survives restarts.
     const before = this.#readBefore.get(uid) ?? -readBytes;
     this.#readBefore.set(uid, before);
     return guest.readBytes - before;
@@ -198,9 +201,7 @@ export class ClusterReturns {
       return { phase: own?.end ?? "CalledOff", readBytes: own?.readBytes ?? 0 };
     }
     if (isOvertaken(guest.record, uid)) {
-      return refuse(
-        `${sayOvertaken(guest.record)}, so this return has ended: call it off to run the guest here as well`,
-      );
+      return refuse(`${sayOvertaken(guest.record)}, so this failback has ended: cancel it to run the VM here as well`);
     }
     const phase = this.#findPhase(guest, own);
     return { phase, readBytes: this.#countRead(guest, own), obstacle: this.#findObstacle(guest, own, phase) };
@@ -222,17 +223,17 @@ export class ClusterReturns {
       return undefined;
     }
     if (phase === "Finishing" && findIntactOffer(guest) === undefined) {
-      return "the guest's last point is damaged on the vault's disk: call the return off, and start it again";
+      return "the VM's last point is damaged on the vault's disk: cancel the failback and start it again";
     }
     if (this.#isResting(own)) {
       return (
-        `the guest's last point has not come, so it runs on for ${writeAge(MOVE_MS_MAX)} before it is stopped again: ` +
-        "see that its nodes reach the quorum and the vault"
+        `the VM's last point did not arrive, so it keeps running for ${writeAge(MOVE_MS_MAX)} before it is stopped again: ` +
+        "check that its nodes can reach the quorum and the vault"
       );
     }
     if (!isSiteAsking(guest) && elapsedSince(this.#begunAtMs, Date.now()) > TAKES_BACK_MS) {
       return (
-        `no host of ${site} asks for ${guest.name}: see that an agent runs there with this guest and reaches the vault, and ` +
+        `no host of ${site} is polling for ${guest.name}: check that an agent there has this VM and can reach the vault, and ` +
         "that its whenSuperseded is Stop"
       );
     }
@@ -282,29 +283,25 @@ async function offerAhead(guest: VaultGuest, open: ClusterReturn, point: StoredP
   );
 }
 
-/** Only the cluster that has started the guest last has what it has written. */
+/** Only the cluster that started the guest last has its current data. */
 function assertInCluster(record: GuestRecord, { uid, generation }: Pick<ReturnWanted, "uid" | "generation">): void {
   if (uid === record.guest.uid) {
-    throw new VaultRefusal("BadRequest", "a return needs a uid of its own, and not that of the guest");
+    throw new VaultRefusal("BadRequest", "a failback needs its own uid, not that of the VM");
   }
   if (record.start?.generation !== generation || record.start.run !== null) {
-    refuse(
-      `${sayOvertaken(record)}: to send this copy there all the same, give it a DRPolicy to a vault there and move it`,
-    );
+    refuse(`${sayOvertaken(record)}: to send this copy there anyway, give it a DRPolicy to a vault there and move it`);
   }
 }
 
 const sayOvertaken = ({ start, site, guest }: GuestRecord): string =>
-  start === null
-    ? `${guest.name} is at its site, ${site}`
-    : `${start.by} has started ${guest.name} anew at ${start.at}`;
+  start === null ? `${guest.name} is at its site, ${site}` : `${start.by} started ${guest.name} again at ${start.at}`;
 
-/** The site cannot tell the vault why it takes no point, so the usual reason is named: a disk that it has no room for. */
+/** The site cannot report why it accepts no point, so this names the usual cause: a missing or undersized disk. */
 function sayOtherDisks({ points, record: { site } }: VaultGuest, { heldPoints }: ClusterReturn): string | undefined {
   const before = points.find(({ id }) => heldPoints.includes(id))?.disks;
   const other = points[0]?.disks.find(({ id, bytes }) => bytes > (before?.find((disk) => disk.id === id)?.bytes ?? 0));
   return before === undefined || other === undefined
     ? undefined
-    : `disk ${other.id} is new or has grown: ${site} takes the guest once it has such a disk of ${other.bytes} bytes ` +
+    : `disk ${other.id} is new or has grown: ${site} can accept the VM once it has such a disk of ${other.bytes} bytes ` +
         `(${writeSize(other.bytes)}) or more`;
 }

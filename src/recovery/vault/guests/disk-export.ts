@@ -57,16 +57,16 @@ async function chooseRun(guest: VaultGuest, starts: GuestStarts, request: Reques
   }
   if (current.isWanted) {
     request.onProgress(
-      `warning: ${guest.name} is running here, and the image lacks its latest writes: stop it to export them`,
+      `warning: ${guest.name} is running here, and the image is missing its latest writes: stop it to export them`,
     );
     return undefined;
   }
   const run = await findRun(guest, basename(current.directory));
-  // A point gets the run's data into the S3 copies. It may be a whole copy, and the export must work without space for that.
+  // A point gets the run's data into the S3 copies. It may be a full copy, and the export must work without space for that.
   const { freeBytes, usedBytes } = await guest.store.use((store) => store.room());
   if (freeBytes > usedBytes + run.usedBytes) {
     await starts.keepStopped(guest).catch((error: unknown) => {
-      guest.log.warn({ error }, "no recovery point was made of the exported run");
+      guest.log.warn({ error }, "cannot create a recovery point from the exported run");
     });
   }
   return run;
@@ -76,7 +76,7 @@ function chooseDisk({ name }: VaultGuest, { disks }: StoredPoint, wanted: string
   const disk = disks.find(({ id }) => (wanted === null ? disks.length === 1 : id === wanted));
   if (disk === undefined) {
     const ids = disks.map(({ id }) => id).join(", ");
-    throw new VaultRefusal("NotFound", `name one of the disks of ${name} with --disk: ${ids}`);
+    throw new VaultRefusal("NotFound", `select one of the disks of ${name} with --disk: ${ids}`);
   }
   return disk;
 }

@@ -6,7 +6,7 @@ const group = { name: "shop/db", size: 2 };
 const atOf = (minute: number): string => `2026-01-31T08:0${minute}:00.000Z`;
 const pointAt = (minute: number, isTogether = true) => ({ at: atOf(minute), ...(isTogether ? { group } : {}) });
 const guests = [
-  // The line broke with the last point of one of them.
+  // The link failed during the last point of one member.
   { name: "shop/web", uid: "1", site: "here", points: [pointAt(5), pointAt(4, false), pointAt(3), pointAt(1)] },
   { name: "shop/db", uid: "2", site: "here", points: [pointAt(4, false), pointAt(3), pointAt(1)] },
   { name: "shop/other", uid: "3", site: "here", points: [pointAt(5, false)] },
@@ -18,7 +18,7 @@ test("a group is started from the newest instant that all its guests have", () =
   expect(chooseGroupInstant(guests, "shop/db", Date.parse(atOf(2))).at).toBe(atOf(1));
 });
 
-test("where there is none, it is said what there is", () => {
+test("without a common instant, the error lists the alternatives", () => {
   expect(() => chooseGroupInstant(guests.slice(0, 1), "shop/db")).toThrow(failureWith("NotFound", "shop/db"));
   expect(() => chooseGroupInstant(guests, "shop/web")).toThrow(failureWith("NotFound", "shop/db"));
 });

@@ -1,4 +1,4 @@
-/** Which points of a group's guests belong together: pure. */
+/** Selection of a consistent set of points for a consistency group. Pure. */
 import { type StoredPoint } from "../store/stored-point.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 import { listUpTo } from "../../../lib/past-time.ts";
@@ -6,14 +6,14 @@ import { listUpTo } from "../../../lib/past-time.ts";
 type NamedGuest = { readonly name: string; readonly uid: string; readonly site: string };
 type GroupGuest = NamedGuest & {
   readonly points: readonly Pick<StoredPoint, "at" | "group" | "damage">[];
-  /** For a start: the time of the point on which the guest's current run lies. */
+  /** For a start: the time of the point on which the guest's current run is based. */
   readonly runAt?: string | undefined;
 };
 
 export type GroupInstant = {
   readonly at: string;
   readonly guests: readonly NamedGuest[];
-  /** How many newer instants were skipped because a point of theirs is damaged. */
+  /** The number of newer instants skipped because a point of theirs is damaged. */
   readonly skippedCount: number;
 };
 
@@ -49,7 +49,7 @@ export function chooseGroupInstant(
   }
   const says =
     found.length > 0
-      ? `no instant is kept of all guests of ${name}: take them one by one`
+      ? `the VMs of ${name} have no points from a common instant: select them one by one`
       : `there is no group ${name} with points of that time; ${sayGroups(guests)}`;
   throw new VaultRefusal("NotFound", says);
 }
@@ -103,5 +103,5 @@ function listInstants(all: readonly GroupGuest[], wanted: string): readonly Kept
 
 function sayGroups(guests: readonly GroupGuest[]): string {
   const groups = new Set(guests.flatMap(({ points }) => points.flatMap(({ group }) => group?.name ?? [])));
-  return groups.size === 0 ? "no guest has points of a group" : `groups are ${[...groups].join(", ")}`;
+  return groups.size === 0 ? "no VM has points of a group" : `groups are ${[...groups].join(", ")}`;
 }

@@ -1,4 +1,4 @@
-/** Folder of a guest in a vault: creates it at the first contact, and loads it when the vault starts. */
+/** Directory of a guest in a vault: creates it at the first contact, and loads it when the vault starts. */
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { GuestHistory } from "./guest-history.ts";
@@ -24,7 +24,7 @@ export async function loadGuestFolder(directory: string): Promise<GuestFolder> {
   if (record !== stored) {
     await writeGuestRecord(directory, record);
   }
-  // A vault that was killed before it made the guest's first store has left a record and no points.
+  // A vault that was killed before it created the guest's first store has left a record and no points.
   const points = await GuestStore.readPoints(storeOf(directory)).catch(ignoreMissing);
   const memoryPoints = await GuestStore.readPoints(memoryStoreOf(directory)).catch(ignoreMissing);
   return {
@@ -61,7 +61,7 @@ export async function createGuestFolder(
   return { record, points: [], memoryPoints: [], history };
 }
 
-/** The folder of a guest's store. */
+/** The directory of a guest's store. */
 export const storeOf = (directory: string): string => join(directory, "store");
 
 type Described = Pick<GuestRecord, "guest" | "disks" | "objectiveSeconds" | "testEveryDays" | "sourceAheadMs">;

@@ -14,7 +14,7 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-test("a vault that stops while it saves how old the points were has all of it afterwards", async () => {
+test("stopping the vault during a save loses no RPO history", async () => {
   const history = await GuestHistory.load(directory);
   const saving: Promise<void>[] = [];
   for (let count = 1; count <= 20; count += 1) {

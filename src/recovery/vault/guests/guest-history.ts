@@ -1,6 +1,6 @@
 /**
- * What happened to a guest, for reports: `events.jsonl` has a line for each test and start, `days.json` how old its points were, and
- * `tests/` the evidence of each test. All of it is kept for longer than the points that it speaks of.
+ * History of a guest, for reports: `events.jsonl` has a line for each test and start, `days.json` the daily point ages,
+ * and `tests/` the evidence of each test. It is retained for longer than the points themselves.
  */
 import { appendFile, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -14,7 +14,7 @@ export type TestEvent = BootVerdict & {
   readonly point: number;
   readonly pointAt: string;
   readonly durationSeconds: number;
-  /** A folder with the console's last lines and the screen, or the ProtectedVM of a test in a cluster. */
+  /** A directory with the console's last lines and a screenshot, or the ProtectedVM of a test in a cluster. */
   readonly evidence: string;
   /** Set if this point was tested because a later one does not start. */
   readonly isSearch?: true;
@@ -27,15 +27,15 @@ export type HistoryEvent =
       readonly by: string;
       readonly reason: string;
       readonly generation: number;
-      /** The point that the guest was started from; null if it was started on another computer. */
+      /** The point that the guest was started from; null if it was started on another host. */
       readonly point: number | null;
     }
   | { readonly tag: "stopped" | "givenBack"; readonly at: string; readonly by: string }
   | PlannedMove;
 
-/** A planned move to the vault, or a return from it. */
+/** A planned move to the vault, or a failback from it. */
 export type PlannedMove = {
-  /** `moved`: to this computer. `returned`: to its own site. */
+  /** `moved`: to this host. `returned`: failback to its source site. */
   readonly tag: "moved" | "returned";
   readonly at: string;
   readonly by: string;
@@ -43,7 +43,7 @@ export type PlannedMove = {
   readonly point: number;
   /** The guest's downtime. */
   readonly durationSeconds: number;
-  /** What crossed the line during the downtime. */
+  /** Bytes transferred during the downtime. */
   readonly bytes: number;
 };
 
@@ -98,7 +98,7 @@ export class GuestHistory {
     await appendFile(join(this.#directory, EVENTS_FILE), `${JSON.stringify(event)}\n`, { mode: 0o600, flush: true });
   }
 
-  /** Stores a test's console output and screenshot, and returns their folder. */
+  /** Stores a test's console output and screenshot, and returns their directory. */
   async keepEvidence(name: string, console: string, screenshot: Buffer | undefined): Promise<string> {
     const folder = join(this.#directory, TESTS_FOLDER);
     const own = join(folder, name);
@@ -113,7 +113,7 @@ export class GuestHistory {
     return own;
   }
 
-  /** Called now and then, and at the end: what a crash takes away is a gap in the report. */
+  /** Called periodically and at shutdown. Data lost in a crash is a gap in the report. */
   save(): Promise<void> {
     const saving = this.#saved.then(() => this.#write()); // A vault that stops may be in the middle of another save.
     this.#saved = saving.catch(() => undefined);
@@ -129,7 +129,7 @@ export class GuestHistory {
   }
 }
 
-/** Undefined for a line that a loss of power has cut. */
+/** Undefined for a line that a power loss has truncated. */
 function parseJson(text: string): unknown {
   try {
     return JSON.parse(text) ?? undefined;

@@ -1,8 +1,8 @@
 /**
- * What a vault knows of a guest beside its points: `guest.json` in the guest's folder, whole at any moment.
+ * Metadata of a guest in a vault: `guest.json` in the guest's directory, written atomically.
  *
- * The record keeps each machine description and manifest for the points that were made with it, so that a later one, which
- * may be an intruder's, changes no older point.
+ * Each machine description and manifest is retained for the points that were created with it, so that a later one,
+ * which may be an intruder's, changes no older point.
  */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -17,22 +17,22 @@ import { type ChangeRecord } from "./unusual-change.ts";
 import { type ChainDamage } from "../store/verification.ts";
 import { type DiskFile } from "../store/overlay-files.ts";
 
-/** The guest runs where the vault is, or wherever its points were read: its source is superseded. */
+/** A start of the guest at the vault, or wherever its points were read. It supersedes the source. */
 export type GuestStart = {
   readonly generation: number;
   readonly by: string;
   readonly reason: string;
   /** ISO 8601. */
   readonly at: string;
-  /** The run on this computer; null if the guest was started somewhere else. */
+  /** The run on this host; null if the guest was started somewhere else. */
   readonly run: GuestRunRecord | null;
-  /** See Whereabouts. */
+  /** True for a planned move; see `Whereabouts`. */
   readonly isPlanned?: boolean | undefined;
-  /** Absent while the guest is not to go back. */
+  /** The point offered for a failback; absent if none is in progress. */
   readonly returning?: GuestReturn | undefined;
-  /** A return was called off by another start, so the disks at the guest's site may hold a part of a point. */
+  /** Another start cancelled a failback, so the disks at the source site may hold part of a point. */
   readonly wasReturning?: boolean | undefined;
-  /** The user has agreed that the guest returns with damaged data. */
+  /** The user has accepted a failback with damaged data. */
   readonly returnsDamaged?: boolean | undefined;
 };
 
@@ -43,26 +43,26 @@ export type DamageMark = ChainDamage & {
   readonly isCopied?: boolean | undefined;
 };
 
-/** The point to which the guest's own site brings its disks when the guest returns. */
+/** The point to which the source site syncs its disks in a failback. */
 export type GuestReturn = {
   readonly number: number;
   readonly id: string;
   readonly by: string;
-  /** When the guest had ended; ISO 8601. */
+  /** The time at which the guest stopped; ISO 8601. */
   readonly since: string;
-  /** The guest still runs here: another point follows with the rest. */
+  /** Pre-copy: the guest still runs here, and another point follows with the rest. */
   readonly isAhead?: boolean | undefined;
 };
 
-/** A return of the guest from the cluster in which it was recovered; see cluster-returns.ts. */
+/** A failback of the guest from the cluster in which it was recovered; see cluster-returns.ts. */
 export type ClusterReturn = {
-  /** What the cluster's couriers and agents call the guest for this return, and the name in their certificate. */
+  /** The guest's uid for the cluster's couriers and agents in this failback, and the name in their certificate. */
   readonly uid: string;
   readonly site: string;
-  /** That of the start with which the cluster got the guest. */
+  /** The generation of the start that gave the guest to the cluster. */
   readonly generation: number;
   readonly by: string;
-  /** When it was asked for; ISO 8601. */
+  /** The time of the request; ISO 8601. */
   readonly at: string;
   /** The id of each disk in the points, and in the cluster. */
   readonly disks: readonly { readonly id: string; readonly sentAs: string }[];
@@ -70,12 +70,12 @@ export type ClusterReturn = {
   readonly afterPoint: number;
   /** The ids of the points that the disks at the guest's site are likely to hold. */
   readonly heldPoints: readonly string[];
-  /** How many points the site was offered while the guest ran, and the number of the last one that has arrived there. */
+  /** The count of pre-copy rounds, and the number of the last point that has arrived at the site. */
   readonly roundsCount: number;
   readonly arrivedPoint?: number | undefined;
-  /** What the site had read for this return when it last reported a point. */
+  /** Bytes that the site had read for this failback when it last confirmed a point. */
   readonly readBytes: number;
-  /** What the cluster is told once its last point is here. */
+  /** The location that is reported to the cluster once its last point is here. */
   readonly left?: Whereabouts | undefined;
   readonly end?: "Returned" | "CalledOff" | undefined;
 };
@@ -85,16 +85,16 @@ export type GuestRunRecord = {
   /** The time of the point, for display. */
   readonly pointAt: string;
   readonly directory: string;
-  /** The overlays in `directory`, which lie over the disks of the point. */
+  /** The overlays in `directory`, backed by the disks of the point. */
   readonly disks: readonly DiskFile[];
   /**
-   * The files between `disks` and the point, the lowest first. Each set holds what the guest had written when its disks
-   * were cut.
+   * The files between `disks` and the point, the lowest first. Each set holds the guest's writes up to a live snapshot
+   * (a cut).
    */
   readonly cuts?: readonly (readonly DiskFile[])[] | undefined;
-  /** The id of the point that has all that the guest has written here; absent once it runs again. */
+  /** The id of the point that contains all writes of this run; absent once the guest runs again. */
   readonly keptAs?: string | undefined;
-  /** False once it was stopped, or has switched itself off. */
+  /** The desired state: false once the guest was stopped, or has powered itself off. */
   readonly isWanted: boolean;
 };
 
@@ -108,22 +108,22 @@ export type GuestRecord = {
   readonly disks: readonly StoredDisk[];
   readonly objectiveSeconds: number;
   readonly generation: number;
-  /** Times of the vault's own clock, ISO 8601. */
+  /** First and last contact with the source, by the vault's clock; ISO 8601. */
   readonly firstHeardAt: string;
   readonly heardAt: string;
-  /** How far the source's clock was ahead of this one when it connected last. */
+  /** The source's clock offset from this host at its last connection. */
   readonly sourceAheadMs: number;
   /** The guest's machine descriptions, the oldest first. Each applies from its point on. */
   readonly machines: readonly { readonly fromPoint: number; readonly machine: RecoveredMachine }[];
   /** Likewise its manifests. Absent in records of 0.1.0, where all points have that of `guest`. */
   readonly manifests?: readonly PointsManifest[] | undefined;
-  /** Node and term of the courier that has written what came since the newest point; empty if no courier has. */
+  /** Node and term of the courier that wrote the data since the latest point; empty if none has. */
   readonly sender: string;
   /** The size of its points when last measured. */
   readonly usedBytes: number;
   /** The size of its saved memory; absent if there never was any. */
   readonly memoryBytes?: number | undefined;
-  /** How often the source asks for a test; absent where it does not. */
+  /** The test interval that the source requests, if any. */
   readonly testEveryDays?: number | undefined;
   /** When the points were last verified, and the numbers of the damaged ones. */
   readonly verified?: { readonly at: string; readonly badPoints: readonly number[] } | undefined;
@@ -132,12 +132,14 @@ export type GuestRecord = {
   readonly operatorUid?: string | undefined;
   /** Orders the VMs of one name without a clock: a later one has a higher number. Absent in records of 0.1.0. */
   readonly sequence?: number | undefined;
-  /** The next courier is to send whole disks into new chains of layers. */
+  /** The next courier must send a full copy into new layer chains. */
   readonly needsWholeCopy?: boolean | undefined;
   readonly changes?: ChangeRecord | undefined;
-  /** Points from which a cluster fills volumes, by their ids, and until when they are kept for that (ISO 8601). */
+  /** Points from which a cluster fills volumes, by their ids, and the expiry of each pin (ISO 8601). */
   readonly pinned?: readonly { readonly id: string; readonly until: string }[] | undefined;
-  /** The oldest first. One that is complete stays, because it keeps the guest from running in that cluster again. */
+  /**
+   * Cluster failbacks, the oldest first. A completed one stays, to prevent the guest from running in that cluster again.
+   */
   readonly clusterReturns?: readonly ClusterReturn[] | undefined;
   /** The latest planned moves, so that a site that stopped the VM for a cancelled one can be released. */
   readonly movesBegunAt?: readonly string[] | undefined;
@@ -146,13 +148,13 @@ export type GuestRecord = {
 
 const FILE = "guest.json";
 
-/** Rejects with a sentence for people when there is none, or none that can be read. */
+/** Rejects with a user-facing message if the record is missing or unreadable. */
 export async function readGuestRecord(directory: string): Promise<GuestRecord> {
   const path = join(directory, FILE);
   const record = JSON.parse(await readFile(path, "utf8")) as GuestRecord | null;
-  // Only vaults write the file, and always whole, so only its version is checked.
+  // Only vaults write the file, and always atomically, so only its version is checked.
   if ((record?.version as number | undefined) !== 1 || record === null) {
-    throw new Error(`${path} is of another version; run the version of Twinrun that wrote it, or a newer one`);
+    throw new Error(`${path} has an unsupported version; run the version of Twinrun that wrote it, or a newer one`);
   }
   return record;
 }
@@ -161,11 +163,11 @@ export async function writeGuestRecord(directory: string, record: GuestRecord): 
   await writeDurably(join(directory, FILE), `${JSON.stringify(record, undefined, 2)}\n`);
 }
 
-/** Whether the guest's site may have begun to write a point of this vault over its own disks. */
+/** True if the source site may have started to overwrite its disks with a point of this vault. */
 export const hasBegunReturn = ({ start }: GuestRecord): boolean =>
   start?.returning !== undefined || start?.wasReturning === true;
 
-/** What the guest's machine was like when that point was made. */
+/** The guest's machine description at the time of that point. */
 export function machineAt({ machines, guest }: GuestRecord, point: number): RecoveredMachine {
   return machines.findLast(({ fromPoint }) => fromPoint <= point)?.machine ?? guest.machine;
 }
@@ -173,7 +175,7 @@ export function machineAt({ machines, guest }: GuestRecord, point: number): Reco
 export const manifestsOf = ({ manifests, guest }: GuestRecord): readonly PointsManifest[] =>
   manifests ?? [{ fromPoint: 0, manifest: guest.manifest }];
 
-/** The VM as its site had described it when that point was made. */
+/** The VM as its site had described it when that point was created. */
 export function guestAt(record: GuestRecord, point: number): RecoveredGuest {
   const { uid, name } = record.guest;
   const manifest = manifestsOf(record).findLast(({ fromPoint }) => fromPoint <= point)?.manifest;

@@ -1,6 +1,6 @@
 /**
- * The folders in `runs`, each with what a guest wrote after one start at the vault. The guest's record names only the current run.
- * Earlier ones are found through the manifest of their point, which lists the overlays.
+ * Runs: the directories in `runs`, each with a guest's writes after one start at the vault. The guest's record names
+ * only the current run. Earlier ones are found through the manifest of their point, which lists the overlays.
  */
 import { readdir, stat } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
@@ -14,7 +14,7 @@ import { VaultRefusal } from "./vault-refusal.ts";
 export type StoredRun = {
   readonly name: string;
   readonly record: GuestRunRecord;
-  /** Whether `start`, `export` and `return` use this run by default. */
+  /** True if `start`, `export` and `failback` use this run by default. */
   readonly isCurrent: boolean;
   readonly usedBytes: number;
   readonly writtenAt: string;

@@ -1,6 +1,6 @@
 /**
- * Runs recovered guests on this computer, on overlays over their points. A start raises the guest's generation, so that its
- * source stands still as soon as it hears of it; what a guest writes here stays until a person removes it.
+ * Runs recovered guests on this host, on overlays backed by their points. A start increments the guest's generation, so
+ * that its source pauses it once notified. Data written here stays until a user removes it.
  */
 import { createHash } from "node:crypto";
 import { rm } from "node:fs/promises";
@@ -28,7 +28,7 @@ export type StartRequest = {
   readonly reason: string;
   /** Start even if the source may still run the guest. */
   readonly isForced: boolean;
-  /** The guest has moved here in order; see planned-moves.ts. */
+  /** True for a planned move; see planned-moves.ts. */
   readonly isPlanned?: boolean | undefined;
 };
 export type StopRequest = {
@@ -46,9 +46,9 @@ export type StartedRun = GuestRunRecord & {
 
 type PlannedRun = Pick<ResumeOptions, "plan" | "launch"> & { readonly networks: readonly GuestNetwork[] };
 
-/** A source that was heard from within this time may still run the guest. */
+/** A source that was seen within this time may still run the guest. */
 const SOURCE_LIVES_MS = 60_000;
-/** How long a start waits for the check of its point. Reading large disks takes hours, which a recovery cannot wait for. */
+/** The time that a start waits for the check of its point. Reading large disks takes hours, which a recovery cannot wait for. */
 const CHECK_WAIT_MS = 5_000;
 const CONSOLE_FILE = "console.log";
 
@@ -65,23 +65,23 @@ export class GuestStarts {
     this.#log = log;
   }
 
-  /** Finds the guests that run here since before this program was started, and starts those that should. */
+  /** Adopts the guests that were running before this process started, and starts those that should run. */
   resume(guests: readonly VaultGuest[]): void {
     for (const guest of guests) {
       const run = guest.record.start?.run;
       if (run?.isWanted === true) {
-        this.#log.info({ guest: guest.name }, "a recovered guest is to run here");
+        this.#log.info({ guest: guest.name }, "a recovered VM should be running here");
         this.#runs.set(guest, GuestRun.resume(this.#optionsOf(guest, run)));
       }
     }
   }
 
-  /** Undefined for a guest that is not to run here. */
+  /** Undefined for a guest that should not run here. */
   stateOf(guest: VaultGuest): GuestRunState | undefined {
     return this.#runs.get(guest)?.state;
   }
 
-  /** Starts the guest here. Throws a {@link VaultRefusal} that names the remedy; the source may then go on. */
+  /** Starts the guest here. Throws a {@link VaultRefusal} that names the remedy; the source may then continue. */
   async start(guest: VaultGuest, request: StartRequest): Promise<StartedRun> {
     this.#assertStartable(guest, request);
     guest.isChangingRun = true;
@@ -101,7 +101,7 @@ export class GuestStarts {
         }
         guest.log.warn(
           { by, reason, generation, point: chosen.point },
-          "the guest is started here; its source is superseded",
+          "starting the VM here; its source is superseded",
         );
       };
       const started = await GuestRun.start(this.#optionsOf(guest, chosen), noteStart, gone?.loaded);
@@ -176,7 +176,7 @@ export class GuestStarts {
   async removeRun(guest: VaultGuest, run: GuestRunRecord): Promise<void> {
     this.#assertNotExported(run);
     if (guest.isChangingRun || guest.record.start?.run?.directory === run.directory) {
-      const says = `${guest.name} still uses this run: return the guest, or end the run with stop --give-back`;
+      const says = `${guest.name} still uses this run: fail the VM back, or end the run with stop --give-back`;
       throw new VaultRefusal("NotAllowed", says).withSubcode("CurrentRun");
     }
     guest.isChangingRun = true;
@@ -195,7 +195,7 @@ export class GuestStarts {
 
   /**
    * Switches the running guest to new overlay files. Resolves with the files that it has written before, the lowest
-   * first, or with undefined if the guest does not run or was cut before.
+   * first, or with undefined if the guest does not run or already has a snapshot.
    */
   async cut(guest: VaultGuest): Promise<GuestRunRecord["cuts"]> {
     const [run, record] = [this.#runs.get(guest), guest.record.start?.run];
@@ -204,7 +204,7 @@ export class GuestStarts {
     }
     const disks = await guest.store.use((store) => store.followOverlays(record.disks));
     const cuts = [record.disks];
-    // The record is changed first: a machine that is started anew from here on has all files, whether or not the
+    // The record is changed first: a machine that is restarted from here on has all files, whether or not the
     // running one gets to write to the new ones.
     await guest.change((old) => changeRun(old, (known) => ({ ...known, disks, cuts })));
     const ids = guest.machineAt(record.point).disks.map(({ id }) => id);
@@ -214,8 +214,8 @@ export class GuestStarts {
   }
 
   /**
-   * Makes a point of what a guest has written here before it was stopped, so that whoever takes the newest point leaves nothing
-   * behind. Resolves with the run that the newest point has all of, or with undefined for a guest that runs here or never did.
+   * Creates a point from a stopped run, so that a reader of the latest point misses no data. Resolves with that run, or
+   * with undefined for a guest that is running here or never did.
    */
   async keepStopped(guest: VaultGuest): Promise<GuestRunRecord | undefined> {
     const run = guest.record.start?.run ?? undefined;
@@ -237,7 +237,7 @@ export class GuestStarts {
     }
   }
 
-  /** Builds the guest's machine from a point, and takes it down before it runs. Throws why it cannot be built. */
+  /** Launches QEMU from a point, and terminates it before the guest runs. Throws if the launch fails. */
   async rehearse(guest: VaultGuest, point: StoredPoint): Promise<void> {
     this.#assertStartable(guest, { isForced: true });
     guest.isChangingRun = true;
@@ -251,31 +251,31 @@ export class GuestStarts {
     }
   }
 
-  /** Throws a {@link VaultRefusal} when the guest does not switch itself off in time. */
+  /** Throws a {@link VaultRefusal} when the guest does not shut down in time. */
   async stop(guest: VaultGuest, { by, isForced, patienceMs, givesBack }: StopRequest): Promise<void> {
     const run = this.#runs.get(guest);
     if (givesBack) {
       assertUntouched(guest);
     } else if (run === undefined) {
-      throw new VaultRefusal("NotFound", `${guest.name} does not run here`);
+      throw new VaultRefusal("NotFound", `${guest.name} is not running here`);
     }
     if (run !== undefined) {
       if (!(await run.stop(isForced, patienceMs))) {
-        const says = `${guest.name} does not switch itself off: shut it down from within, or take its power away with --force`;
+        const says = `${guest.name} did not shut down: shut it down from the guest OS, or power it off with --force`;
         throw new VaultRefusal("NotAllowed", says);
       }
       this.#runs.delete(guest);
       await this.#noteOff(guest);
       await guest.history.add({ tag: "stopped", at: new Date().toISOString(), by });
-      guest.log.warn({ by }, "the recovered guest was stopped");
+      guest.log.warn({ by }, "the recovered VM was stopped");
     }
     if (givesBack && guest.record.start !== null) {
       await guest.change((record) => {
-        assertUntouched({ name: guest.name, record }); // A return may have begun while the guest shut down.
+        assertUntouched({ name: guest.name, record }); // A failback may have begun while the guest shut down.
         return { ...record, start: null };
       });
       await guest.history.add({ tag: "givenBack", at: new Date().toISOString(), by });
-      guest.log.warn({ by }, "the guest's source may run it again");
+      guest.log.warn({ by }, "the source site may run the VM again");
     }
   }
 
@@ -291,21 +291,21 @@ export class GuestStarts {
       throw new VaultRefusal("NotAllowed", says);
     };
     if (this.#runs.has(guest) || guest.isChangingRun) {
-      refuse(`${guest.name} runs here already: stop it first`);
+      refuse(`${guest.name} is already running here: stop it first`);
     }
     if (isForced) {
       return;
     }
     if (start !== null && start.run === null) {
       refuse(
-        `${guest.name} was started on another computer at ${start.at} by ${start.by}: add --force-owner if it does not run there`,
+        `${guest.name} was started on another host at ${start.at} by ${start.by}: add --force-owner if it is not running there`,
       );
     }
     const silentMs = Date.now() - guest.heardAtMs;
     if (start === null && (guest.isConnected || silentMs < SOURCE_LIVES_MS)) {
-      const heard = guest.isConnected ? "is connected" : `was heard from ${Math.round(silentMs / 1000)} s ago`;
+      const heard = guest.isConnected ? "is connected" : `was last seen ${Math.round(silentMs / 1000)} s ago`;
       refuse(
-        `the source of ${guest.name} ${heard} and may run the guest: switch the guest off there, or add --force-owner if it does not run`,
+        `the source of ${guest.name} ${heard} and may be running the VM: power it off there, or add --force-owner if it is not running`,
       );
     }
   }
@@ -355,7 +355,7 @@ export class GuestStarts {
       },
       prepare: async () => {
         const known = guest.record.start?.run;
-        const current = known?.directory === run.directory ? known : run; // Its disks may have been cut since.
+        const current = known?.directory === run.directory ? known : run; // A snapshot may have replaced its disks since.
         const { plan, networks, launch } = await this.#planRun(guest, current);
         const args = listMachineArguments({ ...plan, consoleLog, network: { tag: "real", networks } });
         return { ...launch, args, directory };
@@ -368,17 +368,19 @@ export class GuestStarts {
   }
 }
 
-/** A site that was given the guest back would boot it from disks that are half its own and half a point. */
+/** After `--give-back`, the site would boot the guest from partly overwritten disks. */
 function assertUntouched({ name, record }: Pick<VaultGuest, "name" | "record">): void {
   if (hasBegunReturn(record)) {
     const says =
-      `${record.site} may have begun to bring the disks of ${name} back, so they are not as they were: finish that with ` +
-      "return; to drop what was written here, first stop the guest and start it from an earlier point";
+      `${record.site} may have started to overwrite the disks of ${name}, so they are inconsistent: finish with ` +
+      "failback; to discard the data written here, first stop the VM and start it from an earlier point";
     throw new VaultRefusal("NotAllowed", says).withSubcode("ReturnInProgress");
   }
 }
 
-/** Whether the newest point has all that the stopped guest wrote here. The last step of a return makes such a point, too. */
+/**
+ * True if the latest point contains all writes of the stopped run. The last step of a failback also creates such a point.
+ */
 function isRunKept({ record: { start }, points: [newest] }: VaultGuest): boolean {
   const { run, returning } = start ?? {};
   const returned = returning?.isAhead === true ? undefined : returning?.id;
@@ -402,13 +404,13 @@ function networksOf(config: VaultConfig, guest: VaultGuest, nicsCount: number): 
   if (nicsCount > 0 && networks.length === 0) {
     throw new VaultRefusal(
       "NotAllowed",
-      `there is no network for ${guest.name}: name a bridge as network in the vault's configuration, or as ${field}`,
+      `there is no network for ${guest.name}: set a bridge as network in the vault's configuration, or as ${field}`,
     );
   }
   if (networks.length < nicsCount && networks.at(-1)?.tap !== undefined) {
     throw new VaultRefusal(
       "NotAllowed",
-      `${guest.name} has ${nicsCount} NICs, and a tap is for one: name ${nicsCount} networks as ${field}`,
+      `${guest.name} has ${nicsCount} NICs, and a tap serves only one: set ${nicsCount} networks as ${field}`,
     );
   }
   return networks;

@@ -22,7 +22,7 @@ const record: GuestRecord = {
   start: null,
 };
 
-test("a list that cannot have all points has the newest ones, all that are locked, and the one of a return", () => {
+test("a truncated list has the latest points, all locked ones, and the failback point", () => {
   const points = [9, 8, 7, 6, 5, 4, 3, 2, 1].map((number): StoredPoint => ({
     number,
     id: `${number}`,

@@ -1,7 +1,7 @@
 /**
- * A guest as readers are told of it. Pure.
+ * Summary of a guest for readers. Pure.
  *
- * Disks, machine and manifest are taken from the points. What a source has announced since belongs to no point, and may be a lie.
+ * Disks, machine and manifest come from the points. Later announcements of a source belong to no point, and are not trusted.
  */
 import { guestAt, type GuestRecord, machineAt } from "./guest-record.ts";
 import { type StoredPoint, summaryOf } from "../store/stored-point.ts";
@@ -28,7 +28,7 @@ export function describeKeptGuest({ record, points }: Guest, pointsMax: number, 
   };
 }
 
-/** The newest point, that of a return, the newest intact one and the locked ones come first, so that no flood hides them. */
+/** The newest point, that of a failback, the newest intact one and the locked ones come first, so that no flood hides them. */
 function choosePoints({ record, points }: Guest, pointsMax: number): readonly StoredPoint[] {
   const offered = points.filter(({ number }) => number === record.start?.returning?.number);
   const locked = points.filter(({ lockedUntil }) => lockedUntil !== undefined);
@@ -56,7 +56,7 @@ const hardwareAt = (record: GuestRecord, { number, disks }: StoredPoint): PointH
   machine: machineAt(record, number),
 });
 
-/** Returns the hardware descriptions that differ from that of the next younger point. */
+/** Returns the hardware descriptions that differ from that of the next newer point. */
 function listEarlierHardware(all: readonly PointHardware[]): readonly PointHardware[] {
   const texts = all.map(({ disks, machine }) => JSON.stringify([disks, machine]));
   return all.filter((_, index) => index > 0 && texts[index] !== texts[index - 1]);

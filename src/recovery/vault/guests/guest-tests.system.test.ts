@@ -23,7 +23,7 @@ beforeAll(async () => {
 });
 afterAll(() => bench.remove(), patienceMs);
 
-/** Makes a point for each word: with a boot sector that says it, or without one. */
+/** Creates a point for each word: with a boot sector that prints it, or without one. */
 async function sendPoints(
   uid: string,
   words: readonly (string | null)[],
@@ -48,7 +48,7 @@ const find = (uid: string): Vault["guests"][number] =>
   );
 
 test(
-  "a point that starts is proven, with evidence, and stays as it was",
+  "a bootable point passes with evidence, and is not modified",
   async () => {
     await sendPoints("good", ["the system is up"]);
     const guest = find("good");
@@ -59,7 +59,7 @@ test(
     expect(guest.points[0]?.test).toMatchObject({ passed: true });
     expect(existsSync(join(guest.directory, "test"))).toBe(false);
 
-    // Its source hears of the test, and of a disk that fills up.
+    // Its source is notified of the test, and of a disk that fills up.
     guest.growthBytesPerDay = 1e18;
     const courier = await bench.connect("site", "hamburg");
     const { outlook } = await courier.ask(helloOf("good", diskBytes, { testEveryDays: 2 }), "welcome");
@@ -71,7 +71,7 @@ test(
 );
 
 test(
-  "[point-does-not-start] where the newest point does not start, the one is found that still does",
+  "[point-does-not-start] if the latest point does not boot, the last bootable one is found",
   async () => {
     await sendPoints("broken", ["the system is up", "the system is up", null, null]);
     const guest = find("broken");
@@ -86,7 +86,7 @@ test(
   patienceMs,
 );
 
-test("a machine that its source described wrongly is not built, and its points are kept all the same", async () => {
+test("a VM with an invalid description is not launched, but its points are stored", async () => {
   const courier = await bench.connect("site", "hamburg");
   const hello = helloOf("odd", diskBytes);
   const nics = [{ mac: "none,script=x", model: "virtio" }] as const;
@@ -108,7 +108,7 @@ const hugeHello: Hello = {
   guest: { ...tooLarge.guest, machine: { ...tooLarge.guest.machine, memoryMiB: 8 * 1024 * 1024 } },
 };
 
-test("a guest that is too large for this computer is not tried, and that is said", async () => {
+test("a VM that is too large for this host is skipped with a reason", async () => {
   await sendPoints("huge", [null], bench, hugeHello);
   const guest = find("huge");
   const result = await vault.tests.test(guest, present(guest.points[0], "a point"), () => undefined);
@@ -122,14 +122,14 @@ test("a guest that is too large for this computer is not tried, and that is said
   expect(vault.outlookOf(guest, Infinity).lastTest).toMatchObject({ isUnknown: true });
 });
 
-test("by the schedule each guest has its turn once", async () => {
+test("the schedule tests each VM once", async () => {
   const own = await VaultBench.create([{ service: "site", name: "hamburg" }]);
   try {
     const scheduled = await own.start({ sites: { hamburg: {} }, tests: { everyDays: 1, at: "00:00" } });
     await sendPoints("huge", [null], own, hugeHello);
     const guest = present(scheduled.guests[0], "the guest");
     await scheduled.tests.testDue();
-    expect(guest.history.lastTest).toBeUndefined(); // Its first turn is tonight.
+    expect(guest.history.lastTest).toBeUndefined(); // Its first test is due tonight.
     const firstHeardAt = new Date(Date.now() - 2 * 86_400_000).toISOString();
     await guest.change((record) => ({ ...record, firstHeardAt }));
     await scheduled.tests.testDue();

@@ -1,6 +1,6 @@
 /**
- * Proves that guests start from their points: boots a point in a network that leads nowhere, and keeps what was seen. One at a
- * time, by the schedule and when somebody asks. Where the newest point does not start, earlier ones tell since when.
+ * Boot tests of recovery points: boots a point in an isolated network and stores the evidence. Tests run one at a time,
+ * on a schedule or on request. If the latest point does not boot, earlier ones are searched for the last that does.
  */
 import { rm } from "node:fs/promises";
 import { availableParallelism } from "node:os";
@@ -44,7 +44,7 @@ export class GuestTests {
     this.#timer = setInterval(() => void this.testDue(), LOOK_EVERY_MS);
   }
 
-  /** Ends what a vault that was killed has left running. */
+  /** Cleans up the tests that a killed vault left running. */
   async clean(): Promise<void> {
     if (await isQemuThere(this.#directory)) {
       await endQemu(this.#directory);
@@ -54,7 +54,7 @@ export class GuestTests {
     }
   }
 
-  /** Tests this point, and earlier ones where it does not start. Tests that were asked for before come first. */
+  /** Tests this point, and earlier ones if it does not boot. Requests run in order. */
   test(guest: VaultGuest, point: StoredPoint, onProgress: OnProgress, signal?: AbortSignal): Promise<TestEvent> {
     const signals = [this.#over.signal, ...(signal === undefined ? [] : [signal])];
     const tested = this.#last.then(() => this.#testAndSearch(guest, point, onProgress, AbortSignal.any(signals)));
@@ -63,13 +63,13 @@ export class GuestTests {
   }
 
   /**
-   * Records a test that a cluster has made, once however often it is reported. Only a pass is noted with the point: a guest may
-   * fail to start there for reasons of the cluster, and a recovery would pass over a point that has failed.
+   * Records a test that a cluster ran; idempotent. Only a pass is stored with the point: a failure may be the cluster's
+   * fault, and a recovery would skip a point that has failed.
    */
   async noteOfCluster(guest: VaultGuest, test: ClusterTest): Promise<void> {
     const { at, point, pointAt, result, message, durationSeconds, by: evidence } = test;
     if (Number.isNaN(Date.parse(at)) || Number.isNaN(Date.parse(pointAt))) {
-      throw new VaultRefusal("BadRequest", "at and pointAt of a test have to be times in ISO 8601");
+      throw new VaultRefusal("BadRequest", "at and pointAt of a test must be ISO 8601 times");
     }
     if (
       guest.history.events.some((known) => known.tag === "tested" && known.at === at && known.evidence === evidence)
@@ -83,7 +83,7 @@ export class GuestTests {
     }
   }
 
-  /** Tests the guest whose turn it is by the schedule, if there is one. */
+  /** Tests the next guest that is due, if any. */
   async testDue(): Promise<void> {
     const { config, listGuests, log } = this.#options;
     const due = listGuests().find(({ record, points, history }) => {
@@ -104,7 +104,7 @@ export class GuestTests {
         await this.test(due, withMemory, () => undefined);
       }
     } catch (error) {
-      log.warn({ error, guest: due.name }, "a scheduled test was broken off");
+      log.warn({ error, guest: due.name }, "a scheduled test was aborted");
     } finally {
       this.#isScheduled = false;
     }
@@ -112,7 +112,7 @@ export class GuestTests {
 
   async close(): Promise<void> {
     clearInterval(this.#timer);
-    this.#over.abort(new Error("the vault stops"));
+    this.#over.abort(new Error("the vault is shutting down"));
     await this.#last;
   }
 
@@ -182,19 +182,19 @@ export class GuestTests {
     return event;
   }
 
-  /** A point that cannot be opened, or a machine that cannot be built, is a result. */
+  /** Failing to open the point or to launch QEMU is a test result, not an error. */
   async #boot(guest: VaultGuest, point: StoredPoint, signal: AbortSignal): Promise<BootReport> {
     const config = this.#options.config();
     const machine = guest.machineAt(point.number);
     const none = { durationSeconds: 0, lastLines: "" };
     const shortage = await findShortage(guest, machine.memoryMiB);
     if (shortage !== undefined) {
-      return { ...none, result: "Unknown", message: `not tried: ${shortage}` };
+      return { ...none, result: "Unknown", message: `not tested: ${shortage}` };
     }
     const home = homeOf(guest);
     try {
       const plan = async (): Promise<BootTestOptions> => {
-        await rm(home, { recursive: true, force: true }); // What a guest has written there is not the point any more.
+        await rm(home, { recursive: true, force: true }); // Discards the writes of an earlier attempt.
         const disks = await guest.store.use((store) => store.makeOverlays(point.number, home));
         const own = { guest, config, point: point.number, disks, home, directory: this.#directory };
         const processors = Math.min(machine.processors, availableParallelism());
@@ -217,7 +217,7 @@ export class GuestTests {
       if (refusal === undefined) {
         throw error;
       }
-      // Merged since it was chosen, or this computer lacks something: that says nothing about the point.
+      // A point that was merged meanwhile, or a missing prerequisite on this host, is no evidence of damage.
       const isDamaged = error instanceof VaultStoreFailure && error.detail.code !== "NoSuchPoint";
       const result = isDamaged ? "Failed" : "Unknown";
       return { ...none, result, message: refusal.message };
@@ -237,7 +237,7 @@ export class GuestTests {
     try {
       await guest.store.use((store) => store.noteTest(point, test));
     } catch (error) {
-      guest.log.warn({ error, point }, "the result of a test cannot be noted with its point");
+      guest.log.warn({ error, point }, "cannot store the test result with its point");
     }
   }
 }
@@ -255,18 +255,18 @@ async function testGoingOn(guest: VaultGuest, point: StoredPoint, options: BootT
 
 const addMemory = (report: BootReport, whyNot: string): BootReport => ({
   ...report,
-  message: `${report.message}; it boots, and does not go on from its memory: ${whyNot}`,
+  message: `${report.message}; it boots instead of resuming from saved memory: ${whyNot}`,
 });
 
 const isIntact = ({ damage }: StoredPoint): boolean => damage === undefined;
 
 const homeOf = ({ directory }: VaultGuest): string => join(directory, "test");
 
-/** Why this host cannot run a test now; undefined if it can. */
+/** The reason why this host cannot run a test now; undefined if it can. */
 async function findShortage({ directory }: VaultGuest, memoryMiB: number): Promise<string | undefined> {
   const lacksMiB = memoryMiB - Math.floor(process.availableMemory() / MIB);
   if (lacksMiB > 0) {
-    return `the guest has ${memoryMiB} MiB of memory, ${lacksMiB} more than is free on this computer`;
+    return `the VM has ${memoryMiB} MiB of memory, ${lacksMiB} more than is free on this host`;
   }
   const { freeBytes } = await new FreeSpace(directory, undefined).measure();
   return freeBytes > 0 ? undefined : "the vault's volume has only the space reserved for merges and starts; enlarge it";

@@ -1,7 +1,4 @@
-/**
- * What it takes to build the machine of a guest on this computer: its description, the vault's configuration, and what is
- * installed.
- */
+/** Launch plan for a guest on this host, from its description, the vault's configuration and the installed firmware. */
 import { accessSync, constants, existsSync } from "node:fs";
 import { copyFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -26,7 +23,7 @@ export type MachineWish = {
   readonly directory: string;
 };
 
-/** Where distributions put the firmware of a UEFI without secure boot, and the variables that a new machine begins with. */
+/** Distribution paths of UEFI firmware without secure boot, and of its variable template. */
 const FIRMWARE = [
   { code: "/usr/share/OVMF/OVMF_CODE_4M.fd", variables: "/usr/share/OVMF/OVMF_VARS_4M.fd" },
   { code: "/usr/share/OVMF/OVMF_CODE.fd", variables: "/usr/share/OVMF/OVMF_VARS.fd" },
@@ -48,14 +45,14 @@ export function configOf({ sites }: VaultConfig, guest: VaultGuest): RecoveredGu
   );
 }
 
-/** Capped by the configuration, because a compromised site could announce an objective that is never missed. */
+/** Capped by the configuration, because a compromised site could announce an RPO that is never missed. */
 export const objectiveSecondsOf = ({ sites }: VaultConfig, { record }: VaultGuest): number =>
   Math.min(record.objectiveSeconds, (sites[record.site]?.objectiveMax ?? Infinity) / 1_000);
 
 export const proofOf = (config: VaultConfig, guest: VaultGuest): StartProof | undefined =>
   configOf(config, guest)?.proof ?? config.tests.proof;
 
-/** QEMU runs there: the layers of an encrypted store name each other without a path. */
+/** QEMU's working directory: the layers of an encrypted store refer to each other without a path. */
 export const workDirectoryOf = ({ directory }: VaultGuest): string => join(storeOf(directory), "layers");
 
 export async function planMachine({
@@ -102,7 +99,7 @@ async function provideFirmware({ firmware }: VaultConfig, home: string): Promise
   const found = firmware ?? FIRMWARE.find(({ code, variables }) => existsSync(code) && existsSync(variables));
   if (found === undefined) {
     const says =
-      "the guest has a UEFI, and none is found on this computer: install ovmf (Debian) or edk2-ovmf (Fedora), or name its files as firmware in the vault's configuration";
+      "the VM needs UEFI firmware, and none was found on this host: install ovmf (Debian) or edk2-ovmf (Fedora), or set firmware in the vault's configuration";
     throw new VaultRefusal("NotFound", says);
   }
   const variables = join(home, "variables.fd");

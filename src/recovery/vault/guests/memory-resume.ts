@@ -1,4 +1,4 @@
-/** Lets a guest go on from the memory of one of its points, where this computer can; else it is known why not, and it boots. */
+/** Resumes a guest from the saved memory of a point if this host can; otherwise returns the reason why it has to boot. */
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { present } from "../../../lib/assert.ts";
@@ -37,7 +37,7 @@ export type ResumeResult =
   { readonly loaded: LoadedGuest; readonly whyNot: null } | { readonly loaded?: undefined; readonly whyNot: string };
 
 const HEAD_BYTES = 512;
-/** Where the shim is in a checkout and in the npm package. */
+/** The shim's path in a checkout and in the npm package. */
 const SHIM_PATHS = ["../../../../build/twinrun-shim.so", "../../../build/twinrun-shim.so"].map((path) =>
   join(import.meta.dirname, path),
 );
@@ -57,7 +57,7 @@ export async function resumeFromMemory(going: ResumeOptions): Promise<ResumeResu
     if (!isMisfit) {
       throw error;
     }
-    guest.log.warn({ error, point: point.number }, "the guest cannot go on from its memory");
+    guest.log.warn({ error, point: point.number }, "the VM cannot resume from saved memory");
     return { whyNot: error.message };
   }
 }

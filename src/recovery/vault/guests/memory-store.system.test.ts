@@ -55,7 +55,7 @@ test("a point whose memory is here is not merged, also after a restart", async (
   next.close();
 });
 
-test("memory of a point that is not here is refused", async () => {
+test("memory of an unknown point is refused", async () => {
   const early = await bench.connectForMemory("hamburg");
   expect(await early.ask(helloOf("web", diskBytes, { disks }), "refused")).toMatchObject({ code: "NotFound" });
   const courier = await bench.connect("site", "hamburg");
@@ -66,7 +66,7 @@ test("memory of a point that is not here is refused", async () => {
   expect(await memory.ask({ tag: "memoryOf", point: "two" }, "refused")).toMatchObject({ code: "NotFound" });
 });
 
-test("memory is taken only of a site that the vault trusts with it", async () => {
+test("memory is accepted only from a site that is trusted to send it", async () => {
   const courier = await bench.connect("site", "bremen");
   await courier.ask(helloOf("mail", diskBytes), "welcome");
   await sendPoint(courier, "one");

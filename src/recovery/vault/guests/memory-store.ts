@@ -1,6 +1,6 @@
 /**
- * The memory of a guest in a vault: a store of its own beside that of the disks, in which a point has the id of the disks' point that
- * it belongs to. There are few, for what ran hours ago is seldom wanted back; the disks of each stay as long as it does.
+ * Saved memory of a guest: a separate store whose points have the ids of the disk points that they belong to. Few are
+ * retained, because old memory is rarely needed. Each one protects its disk point from retention.
  */
 import { join } from "node:path";
 import { type Log } from "../../../platform/telemetry/log.ts";
@@ -15,7 +15,7 @@ export type MemoryStoreOptions = {
   readonly directory: string;
   readonly points: readonly StoredPoint[];
   readonly storeOptions: () => Omit<StoreOptions, "disks">;
-  /** Whether the vault has this point of the disks. */
+  /** True if the vault has this point of the disks. */
   readonly hasPoint: (id: string) => boolean;
   readonly usedBytes: number;
   /** Records the store's size for the next start of the vault, and resolves when that is done. */
@@ -59,7 +59,7 @@ export class MemoryStore implements PointSink {
     return this.store.points.find((point) => point.id === id);
   }
 
-  /** Whether the disks of that point are to stay. */
+  /** True if that disk point must be retained. */
   needs(id: string): boolean {
     return id === this.#coming || this.find(id) !== undefined;
   }
@@ -68,7 +68,7 @@ export class MemoryStore implements PointSink {
     const before = this.#courier;
     this.#courier = courier;
     this.#coming = undefined;
-    await before?.leave(new VaultRefusal("StaleTerm", "another courier sends the guest's memory from now on"));
+    await before?.leave(new VaultRefusal("StaleTerm", "another DR sender now sends the VM's memory"));
     this.#disks = hello.disks;
     return this.#sender !== nameSender(hello);
   }
@@ -100,10 +100,7 @@ export class MemoryStore implements PointSink {
 
   #assertPoint(id: string): void {
     if (!this.#options.hasPoint(id)) {
-      throw new VaultRefusal(
-        "NotFound",
-        `there is no point ${id} of the guest's disks, to which its memory could belong`,
-      );
+      throw new VaultRefusal("NotFound", `there is no disk point ${id} for this memory of the VM`);
     }
   }
 }

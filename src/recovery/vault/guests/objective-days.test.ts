@@ -5,7 +5,7 @@ const start = Date.parse("2026-05-01T23:59:40Z");
 const note = (days: ObjectiveDays, seconds: number, ageSeconds: number): ObjectiveDays =>
   noteAge(days, { nowMs: start + seconds * 1_000, sinceSeconds: 10, ageSeconds, objectiveSeconds: 60 });
 
-test("only the seconds past the objective count, each for its day", () => {
+test("counts only the seconds beyond the RPO, per day", () => {
   const days = [55, 65, 75].reduce<ObjectiveDays>((before, age, index) => note(before, index * 10, age), {});
   expect(days).toEqual({
     "2026-05-01": { watchedSeconds: 20, outsideSeconds: 5, worstAgeSeconds: 65 },
@@ -17,7 +17,7 @@ test("only the seconds past the objective count, each for its day", () => {
   expect(sumDays(days, "2026-05-03").watchedSeconds).toBe(0);
 });
 
-test("more than a year is kept, and not for ever", () => {
+test("retention is longer than a year, but bounded", () => {
   let days: ObjectiveDays = {};
   for (let day = 0; day < 500; day += 1) {
     days = note(days, day * 86_400, 1);

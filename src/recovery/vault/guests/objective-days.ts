@@ -1,7 +1,7 @@
-/** How long the newest point of a guest was older than its objective, day by day (UTC). Pure. */
+/** Daily RPO statistics (UTC): the time for which a guest's latest point was older than its RPO. Pure. */
 
 export type ObjectiveDay = {
-  /** How many of the day's 86,400 seconds the vault was watching. */
+  /** The monitored part of the day's 86,400 seconds. */
   readonly watchedSeconds: number;
   readonly outsideSeconds: number;
   readonly worstAgeSeconds: number;
@@ -10,7 +10,7 @@ export type ObjectiveDays = Readonly<Record<string, ObjectiveDay>>;
 
 export type AgeSample = {
   readonly nowMs: number;
-  /** The time since the previous sample, which counts as watched. */
+  /** The time since the previous sample, which counts as monitored. */
   readonly sinceSeconds: number;
   readonly ageSeconds: number;
   readonly objectiveSeconds: number;
@@ -27,7 +27,7 @@ export function noteAge(
 ): ObjectiveDays {
   const day = dayOf(nowMs);
   const before = days[day] ?? NO_DAY;
-  // It may have passed the objective only a moment ago.
+  // It may have exceeded the RPO only a moment ago.
   const outsideSeconds = Math.min(sinceSeconds, Math.max(0, ageSeconds - objectiveSeconds));
   const next: ObjectiveDay = {
     watchedSeconds: before.watchedSeconds + sinceSeconds,

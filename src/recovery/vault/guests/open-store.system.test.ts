@@ -6,7 +6,7 @@ import { DEFAULT_RETENTION } from "../../../../test/fixtures/recovery/vault-rete
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { OpenStore } from "./open-store.ts";
 
-test("a point that becomes whole while its store closes is listed", async () => {
+test("a point that completes while its store closes is listed", async () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-store-"));
   const disks = [{ id: "root", bytes: 2 ** 20 }];
   const options = { guest: "web", disks, retention: DEFAULT_RETENTION, log: silentLog };

@@ -1,6 +1,6 @@
 /**
- * Opens the store of a guest when somebody needs it, and closes it when nobody has for a minute: an open one has a process of its
- * own. A store that broke is opened anew for the next borrower.
+ * Reference-counted store of a guest: opened on demand and closed after an idle minute, because an open store has its
+ * own process. A broken store is reopened for the next caller.
  */
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { GuestStore, type StoreOptions } from "../store/guest-store.ts";
@@ -22,14 +22,14 @@ export class OpenStore {
   readonly #options: () => StoreOptions;
   readonly #log: Log;
   #opened: Opened | undefined;
-  /** The store that was opened last. It stays when it is closed: a point under way may become whole after that. */
+  /** The store that was opened last. Retained after closing, because a point in progress may still complete. */
   #current: GuestStore | undefined;
   /** The points until the store is first opened. */
   readonly #points: readonly StoredPoint[];
   #closing: Promise<void> = Promise.resolve();
   #idle: NodeJS.Timeout | undefined;
 
-  /** `options` are asked for at each opening. */
+  /** `options` is called each time the store is opened. */
   constructor(directory: string, points: readonly StoredPoint[], options: () => StoreOptions, log: Log) {
     this.#directory = directory;
     this.#points = points;
@@ -37,7 +37,7 @@ export class OpenStore {
     this.#log = log;
   }
 
-  /** The points, the youngest first. */
+  /** The points, the newest first. */
   get points(): readonly StoredPoint[] {
     return this.#current?.points ?? this.#points;
   }

@@ -1,4 +1,4 @@
-/** A guest changes its site in order, and back. Vault and courier are real, the source is played, the guest has nothing to boot. */
+/** Planned move and failback. Vault and courier are real, the source is a fake, and the guest has nothing to boot. */
 import { afterAll, beforeAll, expect, jest, test } from "@jest/globals";
 import { execFileSync, fork } from "node:child_process";
 import { randomBytes } from "node:crypto";
@@ -55,7 +55,7 @@ async function ask<Request extends ControlRequest>(
   return result as ControlResults[Request["tag"]];
 }
 
-/** Without a network, which the vault has none for. */
+/** No NICs, because the vault has no network for them. */
 function hello(): Hello {
   const plain = helloOf(uid, diskBytes);
   return { ...plain, guest: { ...plain.guest, machine: { ...plain.guest.machine, nics: [] } } };
@@ -76,7 +76,7 @@ async function sendPoint(courier: VaultPeer, offset: number, id: string, lastOf?
   await courier.expect("pointKept");
 }
 
-/** The image of the disk at its site, and the order for its courier to bring it back. */
+/** Runs the courier's failback, and returns the disk image at the source site. */
 async function bringBack(point: { readonly number: number; readonly id: string }): Promise<Buffer> {
   const runDirectory = join(bench.directory, "site");
   const order = buildRecoveryOrder({
@@ -107,7 +107,7 @@ async function bringBack(point: { readonly number: number; readonly id: string }
   return readFileSync(path);
 }
 
-/** The site asks whether the guest is its own, as its agents do all the time. */
+/** Polls for the guest's location, as the site's agents do. */
 async function askSite(): Promise<{ readonly number: number; readonly id: string } | undefined> {
   const agent = await bench.connect("site", "hamburg");
   const asked = { tag: "siteWanted", guest: uid, takesBack: true } as const;
@@ -126,20 +126,20 @@ async function awaitReturnPoint(): Promise<{ readonly number: number; readonly i
   }
 }
 
-/** As the guest would, which is off. */
+/** Simulates a write of the stopped guest. */
 function writeAtVault(directory: string, offset: number): void {
   const byte = (offset / GRANULE_BYTES) % 256;
   execFileSync("qemu-io", ["-f", "qcow2", "-c", `write -P ${byte} ${offset} 4096`, join(directory, "disk-0.qcow2")]);
   disk.fill(byte, offset, offset + 4096);
 }
 
-test("a guest starts at the vault from its last point, and one that is called off goes on at its site", async () => {
+test("a moved VM starts from its last point, and a cancelled move resumes it at its site", async () => {
   const move = { tag: "move", guest: name, by: "ann", reason: "repair" } as const;
   const ofPrimary = await connect();
   await expect(ask(move)).rejects.toThrow(failureWith("NotAllowed/NoPoint"));
   await sendPoint(ofPrimary, 0, "first");
 
-  // The move is asked for just while the standby takes over the sending of points.
+  // The move is requested just while the standby takes over the sending of points.
   ofPrimary.close();
   while (bench.vault?.guests[0]?.isConnected === true) {
     await new Promise((resolve) => setTimeout(resolve, 10));
@@ -174,11 +174,11 @@ test("a guest starts at the vault from its last point, and one that is called of
   await expect(ask(move)).rejects.toThrow(failureWith("NotAllowed/AlreadyStarted"));
 });
 
-test("it returns by what has changed, and the report tells both", async () => {
+test("a failback transfers only the changes, and the report lists both moves", async () => {
   const runDirectory = join(bench.directory, "site");
   mkdirSync(runDirectory);
   writeFileSync(join(runDirectory, "root.raw"), disk);
-  // What an engine leaves of a guest that stood still: nothing was written since the last point but one granule.
+  // The state of a paused guest: only one granule was written since the last point.
   const head: ChangedBlocksHeader = {
     version: 1,
     disks: [{ id: "root", bytes: diskBytes }],
@@ -217,7 +217,7 @@ test("it returns by what has changed, and the report tells both", async () => {
   ]);
 });
 
-test("what a guest that runs has written goes ahead, and the rest follows when it has ended", async () => {
+test("the writes of a running VM are pre-copied, and the rest follows after it stops", async () => {
   await askSite();
   const start = { tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true } as const;
   const { directory } = await ask(start);
@@ -231,12 +231,12 @@ test("what a guest that runs has written goes ahead, and the rest follows when i
   expect(present(bench.vault, "the vault").guests[0]?.record.start?.run?.isWanted).toBe(true);
   expect((await bringBack(first)).equals(disk)).toBe(true);
   await returned;
-  // Lines with figures of the transfer come at intervals.
+  // Transfer progress is reported periodically.
   const steps = said.filter((line) => !line.includes("MiB"));
   expect(steps.join("; ")).toEqual(textWith("shop/web", "hamburg", varying(/\d+/g)));
 });
 
-test("after a loss of power both sides' hashes tell what has changed, and a repeated command goes on", async () => {
+test("after a power loss the changes are found by hashes, and a repeated command resumes", async () => {
   await askSite();
   const start = { tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true } as const;
   const { directory } = await ask(start);
@@ -262,14 +262,14 @@ test("after a loss of power both sides' hashes tell what has changed, and a repe
   await askSite();
   said = [];
   const again = ask(back);
-  // A courier that is started anew has the point in its order with which the return began.
+  // A restarted courier is configured with the point at which the failback began.
   expect((await bringBack({ number: point.number - 1, id: "ahead" })).equals(disk)).toBe(true);
   const { readBytes } = await again;
   expect(readBytes).toBeLessThan(4 * GRANULE_BYTES);
   expect(said).toContainEqual(textWith("hamburg", String(point.number), varying(/\d+/)));
 });
 
-test("a guest is not given back if a return begins while it shuts down", async () => {
+test("a VM is not given back if a failback starts while it shuts down", async () => {
   await ask({ tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true });
   const { guests, starts } = present(bench.vault, "the vault");
   const guest = present(guests[0], "a guest");
@@ -280,7 +280,7 @@ test("a guest is not given back if a return begins while it shuts down", async (
   await guest.change((record) => ({ ...record, start: null }));
 });
 
-test("a site that may hold half of a return is not given the guest back, also after another start", async () => {
+test("a VM is not given back to a site with a partial failback, even after another start", async () => {
   await askSite();
   const start = { tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true } as const;
   const stop = { tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 } as const;
@@ -295,7 +295,7 @@ test("a site that may hold half of a return is not given the guest back, also af
   await expect(ask({ ...stop, givesBack: true })).rejects.toThrow(failureWith("NotAllowed/ReturnInProgress"));
 });
 
-test("what a stopped guest wrote here is in what is exported, and in what a cluster recovers", async () => {
+test("exports and cluster recoveries include the writes of a stopped run", async () => {
   const start = { tag: "start", guest: name, point: {}, by: "ann", reason: "flood", isForced: true } as const;
   const stop = { tag: "stop", guest: name, by: "ann", isForced: true, givesBack: false, patienceMs: 0 } as const;
   const vault = present(bench.vault, "the vault");

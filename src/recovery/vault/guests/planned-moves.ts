@@ -1,10 +1,10 @@
 /**
- * Guests that change their site in order, and lose nothing: to this computer, or back to where they came from.
+ * Planned moves without data loss: to this host, or back to the source site.
  *
- *   move     the machine is built here once, to see that it can be; then the source lets the guest stand still, sends its last point,
- *            and the guest starts here from that very point
- *   return   its site brings its own disks, by the difference, to a point of what the guest has written here, while it runs on; then
- *            the guest ends here, the same is done with the rest, and it starts there
+ *   move       a dry run checks that QEMU launches here; then the source pauses the guest and sends its last point,
+ *              and the guest starts here from that point
+ *   failback   the source site incrementally syncs its disks to a point of the guest's writes here, while the guest runs;
+ *              then the guest stops here, the rest is synced, and it starts there
  *
  * One field decides where the guest runs: `start` in its record. It is written when the guest is about to run here, and
  * removed when its site has all of its data. So after any interruption the same command resumes the work.
@@ -32,7 +32,7 @@ export type MoveRequest = {
   readonly signal: AbortSignal;
 };
 export type ReturnRequest = Omit<MoveRequest, "reason"> & {
-  /** Takes the guest's power away. */
+  /** Powers the guest off instead of shutting it down. */
   readonly isForced: boolean;
   readonly patienceMs: number;
   readonly allowsDamage?: boolean | undefined;
@@ -40,24 +40,24 @@ export type ReturnRequest = Omit<MoveRequest, "reason"> & {
 
 export type MovedGuest = { readonly run: GuestRunRecord; readonly bytes: number; readonly durationSeconds: number };
 export type ReturnedGuest = {
-  /** The bytes that crossed the line, out of the `diskBytes` that the guest's disks have. */
+  /** The bytes transferred, out of the `diskBytes` that the guest's disks have. */
   readonly readBytes: number;
   readonly diskBytes: number;
   readonly durationSeconds: number;
 };
 
-/** If the last point has not arrived by then, the move is called off. */
+/** If the last point has not arrived by then, the move is cancelled. */
 export const MOVE_MS_MAX = 15 * 60_000;
-/** How long a host's request for the guest stays valid. Hosts ask every 20 s whether the guest is theirs. */
+/** The validity of a host's poll for the guest's location. Hosts poll every 20 s. */
 export const TAKES_BACK_MS = 60_000;
 /** When the other side of a pair takes over the sending of points, no courier is connected for a moment. */
 const COURIER_CHANGE_MS = 15_000;
 const LOOK_MS = 500;
 const TELL_MS = 10_000;
-const MOVE_FIX = "the guest stays at its site; repeat the move when the site has sent a whole copy";
-const RETURN_FIX = "restore the layer from a backup and run verify, or repeat return with --allow-damaged";
+const MOVE_FIX = "the VM stays at its site; repeat the move when the site has sent a full copy";
+const RETURN_FIX = "restore the layer from a backup and run verify, or repeat failback with --allow-damaged";
 
-/** An operator reads no progress, and asks again when its connection is gone. */
+/** An operator reads no progress, and retries after a disconnect. */
 const UNWATCHED = { onProgress: (): void => undefined, signal: new AbortController().signal };
 
 const refuse = (subcode: string, says: string): never => {
@@ -81,7 +81,7 @@ export class PlannedMoves {
   /** For guests that still run here, the ids of the points that their sites have received by now. */
   readonly #arrived = new Set<string>();
   readonly #end = new AbortController();
-  /** For each return, the guest's `readBytes` when the return was requested. */
+  /** For each failback, the guest's `readBytes` when it was requested. */
   readonly #readBefore = new WeakMap<GuestReturn, number>();
 
   constructor(starts: GuestStarts, log: Log) {
@@ -89,13 +89,13 @@ export class PlannedMoves {
     this.#log = log;
   }
 
-  /** Throws a {@link VaultRefusal} with the remedy; then the guest goes on where it was. */
+  /** Throws a {@link VaultRefusal} with the remedy; then the guest continues where it was. */
   async move(guest: VaultGuest, request: MoveRequest): Promise<MovedGuest> {
     await awaitCourier(guest);
     this.#assertMovable(guest);
     this.#moving.add(guest);
     try {
-      request.onProgress(`${guest.name} runs on while its machine is tried here`);
+      request.onProgress(`${guest.name} keeps running while its launch is tested here`);
       const newest = present(guest.points[0], "a movable guest has a point");
       await this.#starts.rehearse(guest, newest);
       request.onProgress("checking the newest point against its hashes");
@@ -132,8 +132,8 @@ export class PlannedMoves {
   }
 
   /**
-   * Returns the guest to its site. Throws a {@link VaultRefusal} with the remedy. A client that disconnects does not
-   * end the return, and one that asks again follows the same return.
+   * Fails the guest back to its source site. Throws a {@link VaultRefusal} with the remedy. A client's disconnect does
+   * not cancel the failback, and a repeated request attaches to it.
    */
   async bringBack(guest: VaultGuest, request: ReturnRequest): Promise<ReturnedGuest> {
     const under = this.#returns.get(guest) ?? this.#startReturn(guest, request);
@@ -156,7 +156,7 @@ export class PlannedMoves {
       this.#returns.delete(guest);
     });
     done.catch((error: unknown) => {
-      guest.log.warn({ error }, "the guest does not return for now");
+      guest.log.warn({ error }, "the failback did not complete");
     });
     const under = { done, listeners };
     this.#returns.set(guest, under);
@@ -173,7 +173,7 @@ export class PlannedMoves {
     const readBefore = guest.readBytes;
     await this.#sendAhead(guest, request);
     const known = guest.record.start?.returning;
-    // The run still exists, so a point of it that was damaged since is made again.
+    // The run still exists, so a point of it that was damaged since is recreated.
     const isFinal = known !== undefined && known.isAhead !== true && !guest.damagedPoints.includes(known.number);
     const returning = isFinal ? known : await this.#endHere(guest, request);
     this.#readBefore.set(returning, readBefore);
@@ -183,20 +183,20 @@ export class PlannedMoves {
     return { readBytes: guest.readBytes - readBefore, diskBytes, durationSeconds };
   }
 
-  /** A guest that was moved a moment ago has hosts that have not asked for it yet. */
+  /** Right after a move, the guest's hosts have not polled for it yet. */
   async #awaitHost(guest: VaultGuest, { patienceMs, onProgress }: ReturnRequest): Promise<void> {
     const { site } = guest.record;
     const deadlineMs = monotonicMs() + Math.min(patienceMs, TAKES_BACK_MS);
     const isAsked = (): boolean => elapsedSince(guest.takesBackAtMs, Date.now()) <= TAKES_BACK_MS;
     if (!isAsked()) {
-      onProgress(`waiting for a host of ${site} to ask for ${guest.name}`);
+      onProgress(`waiting for a host of ${site} to poll for ${guest.name}`);
     }
     while (!isAsked()) {
       if (monotonicMs() >= deadlineMs) {
-        const says = `no host of ${site} asks for ${guest.name}`;
+        const says = `no host of ${site} is polling for ${guest.name}`;
         refuse(
           "NoHost",
-          `${says}: see that an agent runs there with this guest and reaches the vault, and repeat the command`,
+          `${says}: check that an agent there has this VM and can reach the vault, then repeat the command`,
         );
       }
       await sleep(LOOK_MS);
@@ -210,44 +210,41 @@ export class PlannedMoves {
       return;
     }
     const files = await this.#starts.cut(guest).catch((error: unknown) => {
-      guest.log.warn({ error }, "the guest's disks cannot be cut while it runs: all of it is sent when it has ended");
+      guest.log.warn({ error }, "cannot snapshot the disks of the running VM: all changes will be sent after it stops");
       return undefined;
     });
     const base = guest.record.start?.run?.point;
     if (files === undefined || base === undefined) {
       return;
     }
-    request.onProgress(`what ${guest.name} has written here is sent while it runs on`);
+    request.onProgress(`sending the changes of ${guest.name} while it keeps running`);
     const { number, id } = await guest.keepRun({ base, files });
     const returning = { number, id, by: request.by, since: new Date().toISOString(), isAhead: true };
     await this.#offer(guest, returning, true);
     await this.#awaitSite(guest, returning, request);
   }
 
-  /** The site may bring its disks to that point from now on. */
+  /** Allows the site to sync its disks to that point. */
   async #offer(guest: VaultGuest, returning: GuestReturn, isWanted: boolean): Promise<void> {
     await guest.change((record) => {
       const { start } = record;
       if (start?.run?.isWanted !== isWanted) {
-        throw new VaultRefusal("NotAllowed", `somebody has started or stopped ${guest.name} here meanwhile`);
+        throw new VaultRefusal("NotAllowed", `${guest.name} was started or stopped here in the meantime`);
       }
       return { ...record, start: { ...start, returning } };
     });
-    this.#log.info(
-      { guest: guest.name, point: returning.number },
-      "the guest's site may bring its disks to this point",
-    );
+    this.#log.info({ guest: guest.name, point: returning.number }, "offered a failback point to the source site");
   }
 
   /** Called when the guest's site reports that its disks hold that point. */
   async takeBack(guest: VaultGuest, point: number): Promise<void> {
     const { start } = guest.record;
     if (start === null) {
-      return; // The site asks again because it did not get our first answer.
+      return; // The site is retrying because our first response was lost.
     }
     const { returning, run } = start;
     if (returning?.number !== point) {
-      return refuse("Restarted", `${guest.name} does not return to point ${point}: somebody has started it here again`);
+      return refuse("Restarted", `${guest.name} is not failing back to point ${point}: it was started here again`);
     }
     if (returning.isAhead === true) {
       this.#arrived.add(returning.id);
@@ -261,9 +258,11 @@ export class PlannedMoves {
     }
   }
 
-  /** Returns under way go on when somebody asks for them again. */
+  /** Interrupts the failbacks in progress. They resume when requested again. */
   close(): void {
-    this.#end.abort(new VaultRefusal("NotAllowed", "the vault ends; repeat the command when it runs again"));
+    this.#end.abort(
+      new VaultRefusal("NotAllowed", "the vault is shutting down; repeat the command when it is running again"),
+    );
   }
 
   #assertMovable(guest: VaultGuest): void {
@@ -273,18 +272,18 @@ export class PlannedMoves {
       refuse(
         "AlreadyStarted",
         isHere
-          ? `${guest.name} runs here already`
+          ? `${guest.name} is already running here`
           : `${guest.name} was started by ${start.by} at ${start.at}: use start`,
       );
     }
     if (this.#moving.has(guest)) {
-      refuse("MoveInProgress", `${guest.name} is being moved already`);
+      refuse("MoveInProgress", `${guest.name} is already being moved`);
     }
     if (!guest.isConnected) {
       const silence = writeAge(Date.now() - guest.heardAtMs);
       refuse(
         "SiteSilent",
-        `the site of ${guest.name} has been silent for ${silence}: mend the line, or use start if the site is lost`,
+        `the site of ${guest.name} has been silent for ${silence}: fix the WAN link, or use start if the site is lost`,
       );
     }
     if (guest.points.length === 0) {
@@ -303,32 +302,32 @@ export class PlannedMoves {
     return { run, bytes: point.bytes, durationSeconds };
   }
 
-  /** Resolves with the guest's last point. Until endMove it stands still at its site. */
+  /** Resolves with the guest's last point. Until `endMove` it is paused at its site. */
   async #stopAtSource(
     guest: VaultGuest,
     { by, reason, onProgress, signal }: MoveRequest,
   ): Promise<{ readonly point: StoredPoint; readonly durationSeconds: number }> {
     const last = guest.beginMove(by, reason);
-    onProgress(`${guest.record.site} is to stop ${guest.name} and to send what is left`);
-    guest.log.warn({ by, reason }, "the guest is to move here");
+    onProgress(`waiting for ${guest.record.site} to stop ${guest.name} and send the remaining changes`);
+    guest.log.warn({ by, reason }, "planned move to this site requested");
     const point = await awaitLastPoint(last, signal);
     if (point === undefined) {
       return refuse(
         signal.aborted ? "Cancelled" : "TimedOut",
         signal.aborted
-          ? "the move was called off; the guest goes on at its site"
-          : `its last point has not come within ${writeAge(MOVE_MS_MAX)}: the guest goes on at its site, whose hosts say why`,
+          ? "the move was cancelled; the VM continues at its site"
+          : `its last point did not arrive within ${writeAge(MOVE_MS_MAX)}: the VM continues at its site; check the hosts there for the cause`,
       );
     }
     assertIntact(guest, point.number, MOVE_FIX);
     return { point, durationSeconds: sinceSource(guest, point) };
   }
 
-  /** Resolves when all that the guest has written here is a point. */
+  /** Resolves when all of the guest's writes here are in a point. */
   async #endHere(guest: VaultGuest, request: ReturnRequest): Promise<GuestReturn> {
     const { by, isForced, patienceMs, onProgress } = request;
     if (this.#starts.stateOf(guest) !== undefined) {
-      onProgress(`${guest.name} is ${isForced ? "switched off" : "shut down"} here`);
+      onProgress(`${guest.name} is ${isForced ? "powered off" : "shut down"} here`);
       await this.#starts.stop(guest, { by, isForced, patienceMs, givesBack: false });
     }
     const since = new Date().toISOString();
@@ -336,7 +335,7 @@ export class PlannedMoves {
     if (run === undefined || run === null) {
       return refuse("AlreadyReturned", `${guest.name} was given back meanwhile`);
     }
-    onProgress("a recovery point is made of what it has written here");
+    onProgress("creating a recovery point from its changes");
     const { point: base, disks, cuts = [] } = run;
     const { number, id } = await guest.keepRun({ base, files: [...cuts, disks], keptAs: ahead?.id });
     const returning = { number, id, by, since };
@@ -349,7 +348,7 @@ export class PlannedMoves {
     const { name, record } = guest;
     const readBefore = guest.readBytes;
     let toldAtMs = Date.now();
-    onProgress(`${record.site} brings its disks to point ${returning.number}`);
+    onProgress(`${record.site} is syncing its disks to point ${returning.number}`);
     for (;;) {
       this.#end.signal.throwIfAborted();
       const { start } = guest.record;
@@ -357,21 +356,21 @@ export class PlannedMoves {
         return;
       }
       if (start.returning?.id !== returning.id) {
-        refuse("Restarted", `somebody has started ${name} here again: it does not return`);
+        refuse("Restarted", `${name} was started here again: the failback is cancelled`);
       }
       if (start.returnsDamaged !== true) {
-        assertIntact(guest, returning.number, "repeat return, which makes a new point of the guest's disks");
+        assertIntact(guest, returning.number, "repeat failback, which creates a new point of the VM's disks");
       }
       if (elapsedSince(toldAtMs, Date.now()) >= TELL_MS) {
         toldAtMs = Date.now();
-        onProgress(`${((guest.readBytes - readBefore) / 2 ** 20).toFixed(1)} MiB have crossed the line`);
+        onProgress(`${((guest.readBytes - readBefore) / 2 ** 20).toFixed(1)} MiB transferred`);
       }
       await sleep(LOOK_MS);
     }
   }
 }
 
-/** Puts a finished return into the guest's history and log. `readBytes` is what has crossed the line for it. */
+/** Records a completed failback in the guest's history and log. `readBytes` is its transfer size. */
 export async function noteReturned(guest: VaultGuest, returning: GuestReturn, readBytes: number): Promise<void> {
   const { number: point, by, since } = returning;
   await guest.history.add({
@@ -383,7 +382,7 @@ export async function noteReturned(guest: VaultGuest, returning: GuestReturn, re
     bytes: readBytes,
     durationSeconds: secondsSince(Date.parse(since)),
   });
-  guest.log.warn({ by, point, readBytes }, "the guest has returned to its site");
+  guest.log.warn({ by, point, readBytes }, "failback completed");
 }
 
 type ReturnUnderWay = {
@@ -391,7 +390,7 @@ type ReturnUnderWay = {
   readonly listeners: Set<(says: string) => void>;
 };
 
-/** The seconds since the guest stood still at its source. */
+/** The seconds since the guest was paused at its source. */
 const sinceSource = (guest: VaultGuest, { at }: StoredPoint): number =>
   secondsSince(Date.parse(at) - guest.record.sourceAheadMs);
 
@@ -401,8 +400,8 @@ function assertReturnable(guest: VaultGuest): void {
     return refuse("NotStarted", `${guest.name} is at its site, ${site}`);
   }
   if (start.run === null) {
-    const says = `${guest.name} was started in a cluster by ${start.by}, and what it writes there is not here`;
-    refuse("StartedInCluster", `${says}: send it back from there, with kubectl twinrun recovery return`);
+    const says = `${guest.name} was started in a cluster by ${start.by}, and the vault does not have its current data`;
+    refuse("StartedInCluster", `${says}: fail it back from there, with kubectl twinrun recovery failback`);
   }
 }
 

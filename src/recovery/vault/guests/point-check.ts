@@ -1,4 +1,4 @@
-/** QEMU reads the layers of a point directly, so the vault compares them with their hashes beside it. */
+/** Integrity check of a point. QEMU reads the layers directly, so the vault verifies their hashes in parallel. */
 import { splitParts } from "../store/disk-parts.ts";
 import { type VaultGuest } from "./vault-guest.ts";
 

@@ -1,4 +1,4 @@
-/** Which points show the damage that a guest's record lists. Pure. */
+/** Maps the damage marks in a guest's record to the affected points. Pure. */
 import { type StoredPoint } from "../store/stored-point.ts";
 import { type DamageMark, type GuestRecord } from "./guest-record.ts";
 import { showsDamage } from "../store/verification.ts";

@@ -1,9 +1,9 @@
-/** Which point a command at the vault's host means. Pure. */
+/** Point selection for the vault's subcommands. Pure. */
 import { listUpTo } from "../../../lib/past-time.ts";
 import { type StoredPoint } from "../store/stored-point.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 
-/** With neither number nor time, the newest intact point is meant. */
+/** Without a number or a time, selects the newest intact point. */
 export type PointSelector = {
   readonly number?: number | undefined;
   /** Chooses the newest point at or before this time; milliseconds since 1970. */

@@ -31,7 +31,7 @@ export async function* streamPart(reader: PointReader, disk: number, part: DiskR
       yield await encodePiece(disk, run, data);
       zerosFrom = run.offset + run.bytes;
     }
-    // The waiting reader gets a frame now and then, however large a hole is.
+    // The waiting reader gets a frame periodically, however large a hole is.
     if (offset + bytes - zerosFrom >= GAP_BYTES_MAX) {
       yield* encodeGap(disk, zerosFrom, offset + bytes);
       zerosFrom = offset + bytes;
@@ -40,7 +40,7 @@ export async function* streamPart(reader: PointReader, disk: number, part: DiskR
   yield* encodeGap(disk, zerosFrom, end);
 }
 
-/** The pieces that are not all zeros. */
+/** Yields the chunks that are not all zeros. */
 async function* readFilled(
   reader: PointReader,
   disk: number,

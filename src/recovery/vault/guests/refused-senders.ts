@@ -1,4 +1,4 @@
-/** Why the vault refuses the points of a guest, for `vault status`. Couriers retry within a minute, so nothing is stored. */
+/** Recent refusals of a guest's points, for `vault status`. Couriers retry within a minute, so nothing is stored. */
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { type VaultGuest } from "./vault-guest.ts";
 import { type VaultRefusal } from "./vault-refusal.ts";

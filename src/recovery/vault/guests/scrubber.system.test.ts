@@ -27,7 +27,7 @@ async function sendPoint(courier: VaultPeer, id: string): Promise<void> {
   await courier.expect("pointKept");
 }
 
-test("[vault-scrub] points are verified by schedule, and a whole copy follows damage of the newest one", async () => {
+test("[vault-scrub] points are verified on schedule, and a full copy follows damage of the newest one", async () => {
   const config = { sites: { hamburg: {} }, verify: { everyDays: 7 } };
   const vault = await bench.start(config);
   const courier = await connect(null);
@@ -40,14 +40,14 @@ test("[vault-scrub] points are verified by schedule, and a whole copy follows da
   await file.write("damage", (await readFile(path)).indexOf(data.subarray(0, 512)));
   await file.close();
   await vault.checks.verifyDue();
-  expect(guest.damagedPoints).toEqual([]); // It is not its turn yet.
+  expect(guest.damagedPoints).toEqual([]); // It is not due yet.
   const at = new Date(Date.now() - 8 * 86_400_000).toISOString();
   await guest.change((record) => ({ ...record, firstHeardAt: at, verified: { at, badPoints: [] } }));
   await vault.checks.verifyDue();
   expect(vault.metrics.write()).toContain('twinrun_vault_guest_damaged_points{site="hamburg",guest="shop/web"} 1');
   expect(await courier.expect("refused")).toMatchObject({ message: textWith() });
 
-  // Neither a broken line nor a restart makes the vault build on the damaged point again.
+  // Neither a link failure nor a restart makes the vault build on the damaged point again.
   (await connect(null)).close();
   await bench.stop();
   const next = await bench.start(config);

@@ -1,6 +1,6 @@
 /**
- * Reads the points of guests to find damage on the vault's disk, by schedule and on request, one guest at a time. Every new point
- * would inherit damage of the newest one, so in that case the source is asked for a whole copy.
+ * Scrubber: reads points to find damage on the vault's disk, on a schedule or on request, one guest at a time. Every
+ * new point would inherit damage of the latest one, so in that case a full copy is requested.
  */
 import { type VaultConfig } from "../../api/vault-config.ts";
 import { type VerifyProgress, type VerifyResult } from "../store/verification.ts";
@@ -31,14 +31,14 @@ export class GuestChecks {
     return verified;
   }
 
-  /** Verifies all guests whose turn it is. */
+  /** Verifies all guests that are due. */
   async verifyDue(): Promise<void> {
     const due = this.#listGuests().filter((guest) => this.#isDue(guest));
     await Promise.all(
       due.map(async (guest) => {
         this.#chosenAtMs.set(guest, Date.now());
         await this.verify(guest, () => undefined).catch((error: unknown) => {
-          guest.log.error({ error }, "the scheduled verification of its points was broken off");
+          guest.log.error({ error }, "the scheduled verification of its points was aborted");
         });
       }),
     );
@@ -46,7 +46,7 @@ export class GuestChecks {
 
   async close(): Promise<void> {
     clearInterval(this.#timer);
-    this.#over.abort(new Error("the vault stops"));
+    this.#over.abort(new Error("the vault is shutting down"));
     await this.#last;
   }
 

@@ -1,4 +1,4 @@
-/** How much of a vault a site and each of its namespaces may use. VMs of plain hosts have no namespace. */
+/** Quotas of a site and of each of its namespaces. VMs of plain hosts have no namespace. */
 import { type SiteConfig } from "../../api/vault-config.ts";
 import { VaultRefusal } from "./vault-refusal.ts";
 
@@ -12,7 +12,7 @@ export const shareNamespace = (name: string, other: string): boolean =>
 export function assertPlaceLeft(site: string, limits: SiteConfig, names: readonly string[], name: string): void {
   const { guestsMax, guestsPerNamespaceMax = Math.max(NAMESPACE_PLACES_MIN, Math.ceil(guestsMax / 2)) } = limits;
   if (names.length >= guestsMax) {
-    const message = `site ${site} has ${guestsMax} guests here, and may have no more: raise sites.${site}.guestsMax in the vault's configuration`;
+    const message = `site ${site} has reached its limit of ${guestsMax} VMs: raise sites.${site}.guestsMax in the vault's configuration`;
     throw new VaultRefusal("NotAllowed", message);
   }
   if (names.filter((other) => shareNamespace(name, other)).length >= guestsPerNamespaceMax) {

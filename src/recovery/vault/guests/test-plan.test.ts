@@ -5,7 +5,7 @@ import { chooseEarlierPoint, explainSince, grantTestWish, isTestDue, type TestOu
 const at = (text: string): number => new Date(text).getTime(); // Local time.
 const weekly = { everyDays: 7, at: "03:00" };
 
-describe("a guest is tested when its days are over, from the time of the schedule on", () => {
+describe("a test is due after its interval, from the scheduled time on", () => {
   test.each([
     ["2026-05-04T03:10", "2026-05-11T02:59", false],
     ["2026-05-04T03:10", "2026-05-11T03:00", true],
@@ -20,7 +20,7 @@ describe("a guest is tested when its days are over, from the time of the schedul
   });
 });
 
-describe("since when a guest does not start is found", () => {
+describe("the search for the last bootable point", () => {
   const points = Array.from({ length: 60 }, (_, index) => 60 - index);
   const search = (newestGood: number, known: readonly [number, TestOutcome][] = []): readonly number[] => {
     const outcomes = new Map<number, TestOutcome>([[60, "Failed"], ...known]);
@@ -42,7 +42,7 @@ describe("since when a guest does not start is found", () => {
     return tried;
   };
 
-  test("the point before is tried first, and no search is long", () => {
+  test("tries the previous point first, and needs few steps", () => {
     expect(search(59)).toEqual([59]);
     for (const newestGood of points.slice(1)) {
       expect(search(newestGood).length).toBeLessThanOrEqual(11);
@@ -50,11 +50,11 @@ describe("since when a guest does not start is found", () => {
     expect(search(0).at(-1)).toBe(1);
   });
 
-  test("a point that was tested before shortens it", () => {
+  test("uses earlier test results", () => {
     expect(search(52, [[50, "Passed"]])).toEqual([59, 55, 53, 52]);
   });
 
-  test("it ends where nothing can be seen", () => {
+  test("stops at an unknown result", () => {
     expect(
       chooseEarlierPoint(
         [3, 2, 1],

@@ -1,4 +1,4 @@
-/** When which guest is tested, and which point next after one that does not start. Pure. */
+/** Boot test schedule, and the search for the last bootable point. Pure. */
 import { isFromFuture } from "../../../lib/elapsed.ts";
 import { parseMinuteOfDay, toInstantMs, toLocalMs } from "../../../lib/time-zone.ts";
 
@@ -9,8 +9,8 @@ const DAY_MS = 86_400_000;
 export type TestedBefore = { readonly lastTestMs: number | undefined; readonly firstHeardMs: number };
 
 /**
- * Whether it is the guest's turn: a turn begins at the time of the day that the schedule names, in its zone. Guests are tested one
- * after the other, so a test may begin hours later.
+ * True if the guest is due for a test, starting at the scheduled time of day in the schedule's zone. Guests are tested
+ * sequentially, so a test may begin hours later.
  */
 export function isTestDue(
   { everyDays, at, timeZone }: TestSchedule,
@@ -25,7 +25,7 @@ export function isTestDue(
   return everyDays > 0 && (sinceMs < beforeMs || isFromFuture(sinceMs, nowMs));
 }
 
-/** A source may ask for more tests than the vault plans, but neither for fewer nor for any where the vault makes none. */
+/** A source may request more frequent tests, but cannot reduce them, or enable them if the vault has them disabled. */
 export const grantTestWish = (schedule: TestSchedule, wishedDays = Infinity): TestSchedule => ({
   ...schedule,
   everyDays: Math.min(schedule.everyDays, Math.max(1, wishedDays)),
@@ -34,9 +34,9 @@ export const grantTestWish = (schedule: TestSchedule, wishedDays = Infinity): Te
 export type TestOutcome = "Passed" | "Failed" | "Unknown";
 
 /**
- * Finds since when a guest does not start: the point before first, then further and further back, then halves between the newest
- * point that starts and the oldest one that does not. `points` are numbers, the youngest first. Undefined: it is known, or cannot
- * be.
+ * Chooses the next point to test: the previous one first, then exponentially further back, then by bisection between
+ * the newest point that boots and the oldest that does not. `points` are numbers, the newest first. Undefined when the
+ * search is complete or inconclusive.
  */
 export function chooseEarlierPoint(
   points: readonly number[],
@@ -54,7 +54,6 @@ export function chooseEarlierPoint(
   return next === undefined || outcomes.has(next) ? undefined : next;
 }
 
-/** What people are told once the search is over. */
 export function explainSince(
   points: readonly { readonly number: number; readonly at: string }[],
   outcomes: ReadonlyMap<number, TestOutcome>,

@@ -19,7 +19,7 @@ function play(...phases: readonly Phase[]): number | undefined {
   return unusual && unusual.sinceMs / MINUTE_MS;
 }
 
-test("[ransomware-detected] a guest that begins to encrypt its disks stands out, and the last point before it is named", () => {
+test("[ransomware-detected] a guest that begins to encrypt its disks is detected, and the last point before it is named", () => {
   expect(play([129, 1], [3, 600])).toBe(120);
   expect(play([129, 1], [60, 600], [600, 1])).toBe(120);
   const points = [130, 120, 60].map((number) => ({
@@ -30,12 +30,12 @@ test("[ransomware-detected] a guest that begins to encrypt its disks stands out,
   expect(explainUnusualChange({ sinceMs: 120 * MINUTE_MS, seenAtMs: 0 }, points)).toEqual(textWith("120", "noon"));
 });
 
-test("nothing is reported of a guest that always writes so, also after hours without a line", () => {
+test("a VM that always writes like this is not reported, even after hours without a link", () => {
   expect(play([600, 600])).toBeUndefined();
   expect(play([600, 600], [1, 360 * 600, 360])).toBeUndefined();
 });
 
-test("nothing is reported of a small change, or of a new habit after two days", () => {
+test("a small change is not reported, nor is a new workload after two days", () => {
   expect(play([600, 0], [1, 500])).toBeUndefined();
   expect(play([1440, 1], [2880, 600])).toBeUndefined();
 });

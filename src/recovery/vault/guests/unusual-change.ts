@@ -1,8 +1,8 @@
 /**
- * Notices a guest that writes far more incompressible data than usual, as it does while ransomware encrypts its files. Pure.
+ * Detects a guest that writes far more incompressible data than usual, as it does while ransomware encrypts its files. Pure.
  *
- * What arrives uncompressed is summed up over windows of ten minutes, and compared with the guest's average of about a day. The
- * average also learns from unusual windows, so a new habit stops being reported after some hours.
+ * Uncompressed bytes are summed over windows of ten minutes, and compared with the guest's average of about a day. The
+ * average also learns from unusual windows, so a new workload stops being reported after some hours.
  */
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
@@ -12,7 +12,7 @@ export type ChangeRecord = {
   readonly windowBytes: number;
   readonly previousFromMs: number;
   readonly usualBytesPerMs: number;
-  /** For how long the average has been learnt, up to a day. */
+  /** The period that the average covers, up to a day. */
   readonly learntMs: number;
   readonly unusual?: UnusualChange | undefined;
 };
@@ -27,7 +27,7 @@ const UNUSUAL_FACTOR = 10;
 /** Fewer bytes than this in one window are never unusual. An update of packages stays below it. */
 const UNUSUAL_BYTES_MIN = 1024 ** 3;
 
-/** Adds the incompressible bytes of a point that was kept now. */
+/** Adds the incompressible bytes of a point that was just committed. */
 export function noteChange(before: ChangeRecord | undefined, bytes: number, nowMs: number): ChangeRecord {
   if (before === undefined || nowMs < before.windowFromMs) {
     return { usualBytesPerMs: 0, learntMs: 0, ...before, windowFromMs: nowMs, windowBytes: 0, previousFromMs: nowMs };
@@ -57,7 +57,7 @@ export function noteChange(before: ChangeRecord | undefined, bytes: number, nowM
 export const findUnusualChange = (record: ChangeRecord | undefined, nowMs: number): UnusualChange | undefined =>
   record?.unusual !== undefined && elapsedSince(record.unusual.seenAtMs, nowMs) < DAY_MS ? record.unusual : undefined;
 
-/** Describes the change for people, and names the newest point before it. `points` are given the youngest first. */
+/** Describes the change, and names the newest point before it. `points` are ordered newest first. */
 export function explainUnusualChange(
   { sinceMs }: UnusualChange,
   points: readonly { readonly number: number; readonly at: string; readonly keptAt: string }[],

@@ -1,4 +1,4 @@
-/** A vault that copies what a source sends into a real S3 server, as people see it. */
+/** A vault that copies points to a real S3 server, tested through its commands. */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { randomBytes } from "node:crypto";
 import { open, readFile } from "node:fs/promises";
@@ -43,7 +43,7 @@ runIfThere(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s3Ser
     return (await control.carryOut(request, call)).result as ControlResults[Request["tag"]];
   }
 
-  /** Asks until the answer is as wanted, for as long as the test may take. */
+  /** Polls until the response matches, or the test times out. */
   async function askUntil<Request extends ControlRequest>(
     request: Request,
     isWanted: (result: ControlResults[Request["tag"]]) => boolean,
@@ -62,7 +62,7 @@ runIfThere(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s3Ser
     return { endpoint, accessKeyIdPath, secretAccessKeyPath, bucket: "copies", lockedFor: "1h", ...changes };
   };
 
-  test("says what is copied, what a damaged point can be restored from, and why nothing is copied", async () => {
+  test("reports the copies, the restore source of a damaged point, and copy errors", async () => {
     const sites = { hamburg: {} };
     await bench.start({ sites, copies: describeCopies({}) });
     const courier = await bench.connect("site", "hamburg");
@@ -80,7 +80,7 @@ runIfThere(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s3Ser
     expect(figures).toContain('twinrun_vault_guest_copy_late{site="hamburg",guest="shop/web"} 0');
     expect(figures).toMatch(/^twinrun_vault_copied_bytes_total\{site="hamburg"\} [1-9][0-9]{6}/m);
 
-    await ask({ tag: "verify", guest: null }); // It notes the hashes.
+    await ask({ tag: "verify", guest: null }); // It records the hashes.
     await damage(join(bench.directory, "points/hamburg/web/store/layers/0001-0000000001.qcow2"), data);
     const [verified] = await ask({ tag: "verify", guest: null });
     expect(writeVerifiedPoints(present(verified, "a guest"))).toEqual(
@@ -94,7 +94,7 @@ runIfThere(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s3Ser
     expect(writeStatus(told, Date.now(), plainPaint).at(-1)).toEqual(textWith());
     await bench.stop();
 
-    // The vault is gone. What is left is the store, and a file that says where it is.
+    // The vault is gone. Only the store and a file with its address remain.
     const said: string[] = [];
     const printed: string[] = [];
     const terminal = {
@@ -121,7 +121,7 @@ runIfThere(`a vault with copies${s3ServerMissing === undefined ? "" : ` (${s3Ser
   }, 300_000);
 });
 
-/** Writes over a part of what the file has of `data`. */
+/** Overwrites part of `data` in the file. */
 async function damage(path: string, data: Buffer): Promise<void> {
   const at = (await readFile(path)).indexOf(data.subarray(0, 4096));
   expect(at).toBeGreaterThan(0);

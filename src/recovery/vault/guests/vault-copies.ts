@@ -1,6 +1,6 @@
 /**
- * Copies points of all guests into an S3 store, one step of each guest after the other, so that a large guest does not keep the
- * others waiting. What fails is said in the log and the status, and tried again; points are kept and served all the same.
+ * Copies the points of all guests to an S3 store, round-robin by step, so that a large guest does not starve the
+ * others. Failures are reported in the log and the status, and retried; they do not affect storing and serving points.
  */
 import { type CopiesConfig, type VaultConfig } from "../../api/vault-config.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
@@ -23,7 +23,7 @@ export type GuestCopyState = {
   readonly isLate: boolean;
   /** The size of the layers that are ready but have not arrived in the store yet. */
   readonly waitingBytes: number;
-  /** Why this guest's points are not copied, with the remedy. */
+  /** The reason why this guest's points are not copied, with the remedy. */
   readonly problem: string | null;
 };
 
@@ -66,18 +66,18 @@ export class VaultCopies {
     this.#ended = this.#run();
   }
 
-  /** Applies the configured rate, also to the upload that is under way. */
+  /** Applies the configured rate, also to the upload in progress. */
   takeUpRate(): void {
     const { mibPerSecond } = this.#config().copies ?? {};
     this.#throttle.setRate(mibPerSecond === undefined ? undefined : mibPerSecond * MIB);
   }
 
-  /** Why no points are copied at all, with the remedy. */
+  /** The reason why no points are copied at all, with the remedy. */
   get problem(): string | undefined {
     return this.#problem;
   }
 
-  /** Null where no copies are made. */
+  /** Null if copies are not configured. */
   stateOf(guest: VaultGuest): GuestCopyState | null {
     const { copies } = this.#config();
     if (copies === undefined) {
@@ -185,7 +185,7 @@ export class VaultCopies {
         this.#tell(
           this.#log,
           undefined,
-          "the locks of copies cannot be verified: give the vault's S3 account the right s3:GetObjectRetention",
+          "the locks of copies cannot be verified: give the vault's S3 account the permission s3:GetObjectRetention",
         );
       }
       return sentBytes !== undefined;

@@ -1,4 +1,4 @@
-/** What a vault must not lose of a guest, nor mix into its points, when senders, disks or room change. */
+/** Integrity of a guest's points when senders, disks or free space change. */
 import { afterEach, beforeAll, afterAll, expect, jest, test } from "@jest/globals";
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -63,10 +63,10 @@ async function restart(changes: object = {}): Promise<void> {
   await bench.start({ ...config, ...changes });
 }
 
-test("what the side before a takeover has sent is in no later point, also if the vault fails as it drops that", async () => {
+test("uncommitted writes from before a failover are in no later point, even if the vault fails while dropping them", async () => {
   const before = await greet(helloOf("taken", diskBytes));
   await keep(before, "one");
-  await write(before, MIB); // The guest goes back behind this at the takeover.
+  await write(before, MIB); // The takeover rolls this write back.
   const heir = helloOf("taken", diskBytes, { node: "host-b", term: 2 });
   jest.spyOn(GuestStore.prototype, "begin").mockRejectedValueOnce(new VaultStoreFailure("StoreBroken", "it is killed"));
   await (await bench.connect("site", "hamburg")).ask(heir, "refused");
@@ -77,7 +77,7 @@ test("what the side before a takeover has sent is in no later point, also if the
   after.close();
 });
 
-test("what a return that was broken off has written is in no point of a guest that is given back", async () => {
+test("the writes of an aborted failback are in no point of a VM that is given back", async () => {
   const hello = helloOf("returned", diskBytes);
   const before = await greet(hello);
   await keep(before, "one");
@@ -95,7 +95,7 @@ test("what a return that was broken off has written is in no point of a guest th
   after.close();
 });
 
-test("a reader is told the disks and the machine of each point, whatever a source announces later", async () => {
+test("a reader gets the disks and the machine of each point, whatever a source announces later", async () => {
   const list = async (): Promise<KeptGuest | undefined> => {
     const reader = await bench.connect("operator", "admin");
     const { guests } = await reader.ask({ tag: "guestsWanted", name: "shop/grown" }, "guests");
@@ -142,7 +142,7 @@ test("a point that an operator has pinned is not merged, also after a restart; a
   after.close();
 }, 120_000);
 
-test("a site that has used up its room gets what its expired points take", async () => {
+test("a site at its quota reclaims the space of its expired points", async () => {
   await restart();
   const hello = helloOf("tight", diskBytes);
   const before = await greet(hello, "narrow");

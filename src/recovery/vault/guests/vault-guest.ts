@@ -1,6 +1,6 @@
 /**
- * One guest of a vault: its record, its store, and the courier that is listened to. Its folder has the name of its uid, in that
- * of its site, so nothing that one site says can name what is another's.
+ * A guest in a vault: its record, its store and its active courier. Its directory is named after its uid, inside that
+ * of its site, so one site cannot address another's data.
  */
 import { randomUUID } from "node:crypto";
 import { dirname } from "node:path";
@@ -46,7 +46,7 @@ export type VaultGuestOptions = {
   readonly log: Log;
 };
 
-/** How long after the last contact a lower term is still refused. The courier of the higher term may be reconnecting. */
+/** The time after the last contact in which a lower term is still refused. The courier of the higher term may be reconnecting. */
 const TERM_COUNTS_MS = 10 * 60_000;
 const MOVES_MAX = 16;
 
@@ -60,25 +60,25 @@ export class VaultGuest implements PointSink {
   usedBytes: number;
   /** Null until there is enough history. */
   growthBytesPerDay: number | null = null;
-  /** When its site last said that it can bring its disks to a point; milliseconds since 1970. */
+  /** The time at which its site last reported being ready for a failback; milliseconds since 1970. */
   takesBackAtMs = -Infinity;
-  /** What its site has read of points since this program began. */
+  /** Bytes of points that its site has read since this process started. */
   readBytes = 0;
   /** The site's other guests with this name: a guest that was created again has a new uid. */
   namesakes: readonly VaultGuest[] = [];
-  /** Whether a run is being prepared, read into a point or removed. The record may not name that run yet. */
+  /** True while a run is being prepared, read into a point or removed. The record may not name that run yet. */
   isChangingRun = false;
   #record: GuestRecord;
   #written: Promise<void> = Promise.resolve();
   #courier: ActiveCourier | undefined;
   #term = 0;
-  /** The uid in the hello of that term. A cluster that returns the guest has a uid and terms of its own. */
+  /** The uid in the hello of that term. A cluster that fails the guest back has a uid and terms of its own. */
   #termOf: string | undefined;
   #heardAtMs: number;
-  /** Monotonic times of the last contact and the newest point, or of loading. A clock that is set back makes neither younger. */
+  /** Monotonic times of the last contact and the newest point, or of loading. A clock that is set back makes neither newer. */
   #heardUptimeMs = monotonicMs();
   #keptUptimeMs = monotonicMs();
-  /** How far this host's clock has been set since `sourceAheadMs` was recorded. */
+  /** The step of this host's clock since `sourceAheadMs` was recorded. */
   #clockStepMs = watchClockStep();
   #move: { readonly site: Whereabouts; readonly whenLastKept: (point: StoredPoint) => void } | undefined;
 
@@ -150,7 +150,7 @@ export class VaultGuest implements PointSink {
     return this.namesakes.some((other) => order(other) > order(this));
   }
 
-  /** The points, the youngest first. Those that are known to be damaged have `damage`. */
+  /** The points, the newest first. Those that are known to be damaged have `damage`. */
   get points(): readonly StoredPoint[] {
     return this.store.points.map((point) => markDamaged(this.#record, point));
   }
@@ -160,7 +160,7 @@ export class VaultGuest implements PointSink {
     return this.points.flatMap(({ number, damage }) => (damage === undefined ? [] : [number])).reverse();
   }
 
-  /** A sentence for people; undefined while the guest writes as usual. */
+  /** A user-facing message; undefined while the guest writes as usual. */
   get unusualChange(): string | undefined {
     const change = findUnusualChange(this.#record.changes, Date.now());
     return change && `${this.name} ${explainUnusualChange(change, this.points)}`;
@@ -170,7 +170,7 @@ export class VaultGuest implements PointSink {
     return this.#courier !== undefined;
   }
 
-  /** The age of the newest point by this computer's clock; without a point, the time since the first contact. */
+  /** The age of the newest point by this host's clock; without a point, the time since the first contact. */
   ageMs(nowMs: number): number {
     const [newest] = this.points;
     const { firstHeardAt, sourceAheadMs } = this.#record;
@@ -181,7 +181,7 @@ export class VaultGuest implements PointSink {
     return Math.max(nowMs - sinceMs, Math.floor(monotonicMs() - this.#keptUptimeMs));
   }
 
-  /** When the guest's source was last heard from; milliseconds since 1970, by this computer's clock. */
+  /** The last contact with the guest's source; milliseconds since 1970, by this host's clock. */
   get heardAtMs(): number {
     return Math.min(this.#heardAtMs, Date.now() - Math.floor(monotonicMs() - this.#heardUptimeMs));
   }
@@ -195,7 +195,7 @@ export class VaultGuest implements PointSink {
     return machineAt(this.#record, point);
   }
 
-  /** Changes the record, one change after the other. Resolves when this one is durable. */
+  /** Updates are serialized. Resolves when this one is durable. */
   change(changed: (record: GuestRecord) => GuestRecord): Promise<void> {
     const next = this.#written.then(async () => {
       const record = changed(this.#record);
@@ -209,14 +209,17 @@ export class VaultGuest implements PointSink {
   }
 
   /**
-   * Whether another site runs the guest by now, so that its source has to stand still. Nothing that a source says ends that, except
-   * a return that was asked for here: its certificate may be stolen.
+   * True if another site now runs the guest, so that its source must pause it. A source's certificate may be stolen, so
+   * it can end this state only through a failback that was requested here.
    */
   get isSuperseded(): boolean {
     return this.#record.start !== null;
   }
 
-  /** Whether those who know the guest by this uid have to stand still and send no more: its source, or a cluster that returns it. */
+  /**
+   * The location that supersedes the peer using this uid (the source, or a cluster in failback), which must pause and
+   * stop sending.
+   */
   findSupersession(uid: string): Whereabouts | null {
     const back = findClusterReturn(this.#record, uid);
     if (back !== undefined) {
@@ -226,8 +229,8 @@ export class VaultGuest implements PointSink {
   }
 
   /**
-   * Returns the guest's whereabouts as its source is told them, or null if the source may run the guest. With the uid of a return
-   * it is the same for the cluster of that return.
+   * The guest's location as reported to its source, or null if the source may run the guest. With the uid of a
+   * failback, the same for that failback's cluster.
    */
   findOtherSite(uid = this.#record.guest.uid): Whereabouts | null {
     const { start } = this.#record;
@@ -243,9 +246,8 @@ export class VaultGuest implements PointSink {
   }
 
   /**
-   * Begins a move here: the source is told to let the guest stand still. Resolves with its last point. Until
-   * {@link endMove} the guest runs nowhere else. The move lasts only in this process, so if the process ends, the
-   * guest goes on where it was.
+   * Starts a planned move by telling the source to pause the guest. Resolves with its last point. Until {@link endMove}
+   * the guest runs nowhere else. The move is not persisted, so if this process exits, the guest resumes where it was.
    */
   beginMove(by: string, reason: string): Promise<StoredPoint> {
     const { promise, resolve } = Promise.withResolvers<StoredPoint>();
@@ -265,7 +267,7 @@ export class VaultGuest implements PointSink {
     return promise;
   }
 
-  /** The guest has left those who know it by this uid, or is to go on there. */
+  /** Notifies the peer using this uid that the guest has moved, or may resume there. */
   endMove(uid = this.#record.guest.uid): void {
     this.#move = undefined;
     if (this.#termOf !== uid) {
@@ -278,13 +280,13 @@ export class VaultGuest implements PointSink {
     }
   }
 
-  /** Resolves when the last write of the courier that was listened to has ended. */
+  /** Resolves when the last write of the active courier has ended. */
   async dismissCourier(refusal: VaultRefusal): Promise<void> {
     await this.#courier?.leave(refusal);
   }
 
   /**
-   * Listens only to this courier from now on. The previous courier is told to go, and its last write has ended when
+   * Makes this the only active courier. The previous courier is disconnected, and its last write has ended when
    * this resolves. Throws a {@link VaultRefusal} if a courier with a higher term is connected, or was a moment ago.
    * Resolves with true if another courier sent before: a takeover may have rolled the guest back to before some of that
    * courier's last blocks.
@@ -294,7 +296,7 @@ export class VaultGuest implements PointSink {
     if (hello.term < this.#term && isRecent && hello.guest.uid === this.#termOf) {
       throw new VaultRefusal(
         "StaleTerm",
-        `a courier of term ${this.#term} sends the points of ${this.name}, not one of ${hello.term}`,
+        `a DR sender of term ${this.#term} sends the points of ${this.name}, not one of ${hello.term}`,
       );
     }
     const before = this.#courier;
@@ -302,9 +304,9 @@ export class VaultGuest implements PointSink {
     this.#term = hello.term;
     this.#termOf = hello.guest.uid;
     this.noteHeard();
-    await before?.leave(new VaultRefusal("StaleTerm", `another courier sends the points of ${this.name} from now on`));
+    await before?.leave(new VaultRefusal("StaleTerm", `another DR sender now sends the points of ${this.name}`));
     if (this.#courier !== courier) {
-      throw new VaultRefusal("StaleTerm", `another courier has connected for ${this.name} meanwhile`);
+      throw new VaultRefusal("StaleTerm", `another DR sender has connected for ${this.name} meanwhile`);
     }
     const isOther = this.#record.sender !== nameSender(hello);
     await this.change((record) => {
@@ -316,7 +318,7 @@ export class VaultGuest implements PointSink {
       if (isOwn) {
         this.#clockStepMs = watchClockStep();
       }
-      // The guest stays what its site has described, whatever a cluster has made of it.
+      // The source site's description stays in effect, even if a cluster has changed the VM.
       return {
         ...record,
         manifests: manifestsOf(record),
@@ -338,7 +340,7 @@ export class VaultGuest implements PointSink {
     }
   }
 
-  /** Retention leaves the point alone for an hour, also over a restart. Throws a {@link VaultRefusal} if it is gone. */
+  /** Protects the point from retention for an hour, across restarts. Throws a {@link VaultRefusal} if it is gone. */
   async pin(number: number): Promise<void> {
     const id = this.points.find((point) => point.number === number)?.id;
     if (id === undefined) {
@@ -369,7 +371,7 @@ export class VaultGuest implements PointSink {
       this.log.error({ damage: marks }, "recovery points are damaged: check the vault's disk");
     }
     if (isInherited) {
-      const says = `the newest point of ${this.name} is damaged on the vault's disk, so a whole copy follows`;
+      const says = `the newest point of ${this.name} is damaged on the vault's disk, so a full copy follows`;
       // Not awaited: the courier's own request may be what found the damage.
       void this.#courier?.leave(new VaultRefusal("StorageFailed", says));
     }
@@ -384,9 +386,9 @@ export class VaultGuest implements PointSink {
     }
   }
 
-  /** Keeps what was sent, and what has to be known to start the guest from it. */
+  /** Commits the received data, with the description needed to start the guest from it. */
   async keep(store: GuestStore, point: NewPoint, { lastOf, incompressibleBytes }: PointArrival): Promise<StoredPoint> {
-    // Neither a whole copy nor what a cluster has gathered since a recovery says how fast the guest writes.
+    // Neither a full copy nor a cluster's backlog since a recovery reflects the guest's write rate.
     const isCatchingUp = store.basePoint === undefined || this.isSuperseded;
     const wasUsual = this.unusualChange === undefined;
     await this.#describeNextPoint(this.isSuperseded ? store.points[0]?.number : undefined);
@@ -401,9 +403,9 @@ export class VaultGuest implements PointSink {
     return kept;
   }
 
-  /** A point of what the guest has written here; see {@link GuestStore.keepOverlays}. */
+  /** Creates a point from the guest's writes here; see {@link GuestStore.keepOverlays}. */
   async keepRun(written: WrittenOverlays): Promise<StoredPoint> {
-    // If this is broken off and the guest is given back, its courier must not go on with what was written here.
+    // If this is aborted and the guest is given back, its courier must not build on the data written here.
     await this.change((record) => ({ ...record, sender: NO_SENDER }));
     const point = {
       id: randomUUID(),
@@ -457,7 +459,7 @@ export class VaultGuest implements PointSink {
     return kept;
   }
 
-  /** The guest runs elsewhere from now on. Resolves with its new generation, when that is durable and its source was told. */
+  /** Records a start at another site. Resolves with the new generation once it is durable and the source is notified. */
   async supersede(start: Omit<NonNullable<GuestRecord["start"]>, "generation" | "at">): Promise<number> {
     await this.change((record) => {
       const generation = record.generation + 1;

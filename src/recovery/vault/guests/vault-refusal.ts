@@ -1,4 +1,4 @@
-/** What a vault does not do for a peer, or for a person at its computer, with the word that the wire has for it. */
+/** Refusal of a request from a peer or the CLI, with its code in the wire protocol. */
 import { Failure } from "../../../lib/failure.ts";
 import { type VaultRefusalCode } from "../../core/wire/vault-wire.ts";
 import { MachineFailure } from "../machine/machine-arguments.ts";
@@ -42,7 +42,7 @@ export function toRefusal(error: unknown): VaultRefusal | undefined {
     ? undefined
     : new VaultRefusal(
         "StorageFailed",
-        `the vault cannot write or read its files (${message ?? ""}): look at its disk`,
+        `the vault cannot write or read its files (${message ?? ""}): check its disk`,
         error,
       );
 }

@@ -83,7 +83,7 @@ test("a verification under a clock that was ahead does not delay the next one", 
   expect(Date.parse(guest.record.verified?.at ?? "")).toBeLessThanOrEqual(Date.now());
 });
 
-test("a predecessor that arrived under a clock that was ahead does not pass for the successor", async () => {
+test("a predecessor that arrived under a clock that was ahead is not mistaken for the successor", async () => {
   const { guest: predecessor } = await connect("recreated", YEAR_MS);
   aheadMs = 0;
   const hello = helloOf("recreated", 2 ** 20);

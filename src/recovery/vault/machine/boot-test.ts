@@ -1,6 +1,6 @@
 /**
- * Starts a guest in a network that leads nowhere, watches until it is known whether it came up, and takes the machine away again.
- * What it writes goes to its overlays, which belong to the caller.
+ * Boot test: starts a guest in an isolated network, watches it until the result is known, and terminates QEMU. Writes
+ * go to overlays that the caller owns.
  */
 import { mkdirSync, openSync, closeSync, fstatSync, readFileSync, readSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -28,13 +28,13 @@ export type BootTestOptions = {
   readonly proof?: (StartProofWish & { readonly address?: string | undefined }) | undefined;
   readonly patienceSeconds: number;
   readonly signal: AbortSignal;
-  /** Of a guest that goes on from its memory; it is not booted then. */
+  /** A guest with its memory loaded, which is resumed instead of booted. */
   readonly loaded?: LoadedGuest | undefined;
 };
 
 export type BootReport = BootVerdict & {
   readonly durationSeconds: number;
-  /** The end of what the serial console said. */
+  /** The tail of the serial console's output. */
   readonly lastLines: string;
   /** PNG. */
   readonly screenshot?: Buffer | undefined;
@@ -44,7 +44,7 @@ const LOOK_EVERY_MS = 500;
 const CONSOLE_BYTES_MAX = 256 * 1024;
 const LAST_LINES = 40;
 
-/** Rejects only when `signal` ends it: that a machine cannot be built is a result, too. */
+/** Rejects only when `signal` aborts. A failed launch is a test result. */
 export async function testBoot(options: BootTestOptions): Promise<BootReport> {
   const { plan, proof, signal, loaded } = options;
   const { directory, machine } = plan;
@@ -81,7 +81,7 @@ function launch({ plan, binary, workDirectory }: BootTestOptions, socket: string
   const { directory } = plan;
   const network = { tag: "isolated", socket } as const;
   const args = listMachineArguments({ ...plan, consoleLog: testConsoleOf(directory), network });
-  // Without -S the VM would run before QEMU has given up root.
+  // Without -S the VM would run before QEMU has dropped root.
   return launchQemu({ binary, args: [...args, "-S"], directory, workDirectory, isNiced: true });
 }
 
@@ -100,7 +100,7 @@ async function watch(qmp: QmpClient, { options, network, consoleLog, startedMs }
     seen = {
       hasPanicked: seen.hasPanicked || event === "GUEST_PANICKED",
       resetsCount: seen.resetsCount + (event === "RESET" ? 1 : 0),
-      ended: event === "SHUTDOWN" ? "the guest has switched itself off" : seen.ended,
+      ended: event === "SHUTDOWN" ? "the VM powered itself off" : seen.ended,
     };
   });
   try {
@@ -108,7 +108,7 @@ async function watch(qmp: QmpClient, { options, network, consoleLog, startedMs }
       const seconds = secondsSince(startedMs);
       const signs: BootSigns = {
         ...seen,
-        ended: qmp.isOpen ? seen.ended : `QEMU ended: ${readLastWords(plan.directory)}`,
+        ended: qmp.isOpen ? seen.ended : `QEMU exited: ${readLastWords(plan.directory)}`,
         console: readConsole(readTail(consoleLog)),
         hasAgentAnswered: agent.hasAnswered,
         portAnswer: network.answer,
@@ -116,7 +116,7 @@ async function watch(qmp: QmpClient, { options, network, consoleLog, startedMs }
       };
       const verdict = loaded === undefined ? judgeBoot(signs, proof) : judgeGoingOn(signs, seconds);
       if (verdict !== undefined || signal.aborted) {
-        return verdict ?? { result: "Unknown", message: "the test was broken off" };
+        return verdict ?? { result: "Unknown", message: "the test was aborted" };
       }
       await sleep(LOOK_EVERY_MS, signal);
     }
@@ -136,7 +136,7 @@ async function takeScreenshot(qmp: QmpClient, directory: string): Promise<Buffer
     await qmp.execute("screendump", { filename, format: "png" });
     return readFileSync(filename);
   } catch {
-    return undefined; // It is evidence for people, and a QEMU without PNG has none.
+    return undefined; // The screenshot is optional, and QEMU may be built without PNG.
   } finally {
     rmSync(filename, { force: true });
   }

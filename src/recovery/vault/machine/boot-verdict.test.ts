@@ -17,7 +17,7 @@ type Case = {
   readonly says: Names | undefined;
 };
 
-describe("a guest's start is judged", () => {
+describe("boot evaluation", () => {
   test.each<Case>([
     { when: "it boots", signs: {}, says: undefined },
     { when: "its agent answers", signs: { hasAgentAnswered: true }, says: "Passed" },

@@ -1,17 +1,16 @@
-/** Whether a guest that was started for a test has come up, by what can be seen of it from outside. */
+/** Evaluation of a boot test, from what can be observed outside the guest. */
 import { type PortAnswer } from "./port-probe.ts";
 
-/** What the vault's configuration takes for a proof. */
+/** The success criteria (`proof`) in the vault's configuration. */
 export type StartProofWish = { readonly port?: number | undefined; readonly text?: string | undefined };
 
 export type BootSigns = {
-  /** What the serial console has said, as a terminal would show it. */
+  /** The serial console's output, as a terminal would show it. */
   readonly console: string;
   readonly hasAgentAnswered: boolean;
   readonly portAnswer: PortAnswer;
   readonly hasPanicked: boolean;
   readonly resetsCount: number;
-  /** Why the machine runs no more. */
   readonly ended?: string | undefined;
   /** The guest's time limit in seconds. It is set only once that time is over. */
   readonly overAfterSeconds?: number | undefined;
@@ -49,15 +48,15 @@ export function judgeBoot(signs: BootSigns, proof: StartProofWish | undefined): 
 
 function findSign({ hasAgentAnswered, console }: BootSigns): string | undefined {
   if (hasAgentAnswered) {
-    return "the guest agent answers";
+    return "the guest agent responds";
   }
-  return LOGIN_PROMPT.test(console) ? "a login prompt stands on the serial console" : undefined;
+  return LOGIN_PROMPT.test(console) ? "the serial console shows a login prompt" : undefined;
 }
 
 function findProof({ portAnswer, console }: BootSigns, { port, text }: StartProofWish): string | undefined {
   const says = [
-    ...(port === undefined ? [] : [portAnswer === "open" ? `port ${port} answers` : undefined]),
-    ...(text === undefined ? [] : [console.includes(text) ? `the serial console says "${text}"` : undefined]),
+    ...(port === undefined ? [] : [portAnswer === "open" ? `port ${port} responds` : undefined]),
+    ...(text === undefined ? [] : [console.includes(text) ? `the serial console shows "${text}"` : undefined]),
   ];
   return says.includes(undefined) ? undefined : says.join(", ");
 }
@@ -71,51 +70,48 @@ function findFailure({ ended, hasPanicked, resetsCount, console }: BootSigns): s
   }
   const words = LAST_WORDS.find((each) => console.includes(each));
   if (words !== undefined) {
-    return `the serial console says "${words}"`;
+    return `the serial console shows "${words}"`;
   }
-  return resetsCount >= RESETS_MAX ? `the guest starts anew again and again, ${resetsCount} times so far` : undefined;
+  return resetsCount >= RESETS_MAX ? `the VM keeps rebooting, ${resetsCount} times so far` : undefined;
 }
 
 function judgeSilence(signs: BootSigns, proof: StartProofWish | undefined, seconds: number): BootVerdict {
   if (proof === undefined) {
     const says =
-      `the guest has run for ${seconds} s, and nothing shows whether it came up: no guest agent answers, and no login prompt ` +
-      "stands on its serial console; see the screenshot, and name a proof for this guest in the vault's configuration";
+      `the VM ran for ${seconds} s with no sign of a successful boot: no guest agent responds, and no login prompt ` +
+      "is on its serial console; see the screenshot, and set a proof for this VM in the vault's configuration";
     return { result: "Unknown", message: says };
   }
   const { port, text } = proof;
   const hasText = text === undefined || signs.console.includes(text);
   if (signs.portAnswer === "nowhere" && port !== undefined && hasText) {
     const says =
-      `the guest has run for ${seconds} s and never said its IPv4 address, so port ${port} could not be asked: name it as ` +
+      `the VM ran for ${seconds} s without announcing its IPv4 address, so port ${port} could not be probed: set ` +
       "proof.address in the vault's configuration";
     return { result: "Unknown", message: says };
   }
   const lacking = [
     ...(port === undefined || signs.portAnswer === "open"
       ? []
-      : [signs.portAnswer === "refused" ? `port ${port} refuses connections` : `port ${port} does not answer`]),
-    ...(hasText ? [] : [`the serial console does not say "${text}"`]),
+      : [signs.portAnswer === "refused" ? `port ${port} refuses connections` : `port ${port} does not respond`]),
+    ...(hasText ? [] : [`the serial console does not show "${text}"`]),
   ];
   return { result: "Failed", message: `after ${seconds} s ${lacking.join(", and ")}` };
 }
 
-/**
- * How long a guest that goes on from its memory has to keep running. That is proof enough, because nothing on its
- * console is new.
- */
+/** The time for which a resumed guest has to keep running. That suffices, because it prints nothing new on its console. */
 const GOES_ON_SECONDS = 15;
 
-/** Judges a guest that goes on from its memory. Returns undefined while it has to be watched further. */
+/** Evaluates a guest that resumed from saved memory. Returns undefined while it has to be watched further. */
 export function judgeGoingOn(signs: BootSigns, seconds: number): BootVerdict | undefined {
-  const failure = findFailure(signs) ?? (signs.resetsCount > 0 ? "the guest has started anew" : undefined);
+  const failure = findFailure(signs) ?? (signs.resetsCount > 0 ? "the VM rebooted" : undefined);
   if (failure !== undefined) {
     return { result: "Failed", message: failure };
   }
   if (signs.hasAgentAnswered) {
-    return { result: "Passed", message: "the guest goes on from its memory, and its agent answers" };
+    return { result: "Passed", message: "the VM resumed from saved memory, and its guest agent responds" };
   }
-  const message = `the guest goes on from its memory: it has run for ${GOES_ON_SECONDS} s, without a panic or a restart`;
+  const message = `the VM resumed from saved memory: it ran for ${GOES_ON_SECONDS} s, without a panic or a restart`;
   return seconds < GOES_ON_SECONDS ? undefined : { result: "Passed", message };
 }
 

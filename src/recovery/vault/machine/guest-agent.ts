@@ -1,4 +1,4 @@
-/** Whether the agent in a guest answers on its channel. */
+/** Probe of the QEMU guest agent's channel. */
 import { connect, type Socket } from "node:net";
 import { randomInt } from "node:crypto";
 
@@ -6,7 +6,7 @@ const ASK_EVERY_MS = 2_000;
 const HEARD_LENGTH_MAX = 4_096;
 
 export class GuestAgentProbe {
-  /** A random id, so that anything an agent said before we asked does not count. */
+  /** A random id, so that earlier output of the agent is ignored. */
   readonly #id = randomInt(1, 2 ** 31);
   readonly #socket: Socket;
   readonly #timer: NodeJS.Timeout;

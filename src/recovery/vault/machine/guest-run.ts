@@ -1,6 +1,6 @@
 /**
- * Keeps a recovered guest running on this computer until it is stopped or switches itself off. Its QEMU outlives the vault's
- * program, which finds it again; one that died, as with a loss of power, is started anew from the same disks.
+ * Supervisor of a recovered guest on this host, until it is stopped or powers itself off. Its QEMU outlives the vault
+ * process, which reattaches to it; one that died, as in a power loss, is restarted from the same disks.
  */
 import { statSync, truncateSync } from "node:fs";
 import { join } from "node:path";
@@ -18,7 +18,7 @@ export type GuestRunOptions = {
   readonly directory: string;
   readonly consoleLog: string;
   readonly log: Log;
-  /** The guest has switched itself off, and does not run any more. */
+  /** Called when the guest has powered itself off. */
   readonly onOff: () => void;
 };
 
@@ -44,9 +44,8 @@ export class GuestRun {
   }
 
   /**
-   * Builds the machine, calls `mayRun`, and lets the guest run when that resolves. So any fault of the machine is known
-   * before anybody has been told that the guest runs here. With `loaded` the machine is already built, and the guest
-   * goes on in it.
+   * Launches QEMU paused, calls `mayRun`, and runs the guest when that resolves. So a launch failure is known before
+   * the start is announced. With `loaded`, QEMU is already launched and the guest resumes in it.
    */
   static async start(options: GuestRunOptions, mayRun: () => Promise<void>, loaded?: LoadedGuest): Promise<GuestRun> {
     const run = new GuestRun(options);
@@ -63,12 +62,12 @@ export class GuestRun {
     return run;
   }
 
-  /** Builds the machine and ends it again, to throw any failure of the machine that {@link start} would throw. */
+  /** Launches QEMU and terminates it, to throw any launch error that {@link start} would throw. */
   static async rehearse({ prepare, directory }: GuestRunOptions): Promise<void> {
     await endQemu(directory, await launchPaused(await prepare()));
   }
 
-  /** Finds or restarts a guest that was running when the vault's program ended. */
+  /** Finds or restarts a guest that was running when the vault process exited. */
   static resume(options: GuestRunOptions): GuestRun {
     const run = new GuestRun(options);
     run.#living = run.#live(undefined);
@@ -80,13 +79,13 @@ export class GuestRun {
   }
 
   /**
-   * Switches all disks at one instant to these files, one for each disk, which lie over the present ones. Rejects if
+   * Switches all disks at one instant to these files, one for each disk, which are backed by the current ones. Rejects if
    * the switch fails.
    */
   async cut(paths: readonly string[], isEncrypted: boolean): Promise<void> {
     const qmp = this.#qmp;
     if (qmp === undefined) {
-      throw new Error("the guest does not run");
+      throw new Error("the VM is not running");
     }
     for (const [index, path] of paths.entries()) {
       await shareWithQemu(path);
@@ -104,7 +103,7 @@ export class GuestRun {
 
   /**
    * Presses the power button, and returns false if the guest still runs after `patienceMs`. If forced, or if there is
-   * no open monitor, it ends QEMU instead.
+   * no open monitor, it terminates QEMU instead.
    */
   async stop(isForced: boolean, patienceMs: number): Promise<boolean> {
     if (isForced || this.#qmp?.isOpen !== true) {
@@ -121,7 +120,7 @@ export class GuestRun {
     return this.#isOff;
   }
 
-  /** The guest runs on without this program. */
+  /** The guest keeps running without this process. */
   async detach(): Promise<void> {
     this.#detached.abort();
     await this.#living;
@@ -140,25 +139,22 @@ export class GuestRun {
         if (await this.#watch(qmp)) {
           await endQemu(directory, qmp);
           this.#isOff = true;
-          log.warn({}, "the recovered guest has switched itself off");
+          log.warn({}, "the recovered VM powered itself off");
           onOff();
           return;
         }
         if (this.#isDetached()) {
           return;
         }
-        this.#problem = `QEMU has ended: ${readLastWords(directory)}`;
+        this.#problem = `QEMU exited: ${readLastWords(directory)}`;
       } catch (error) {
         this.#problem = error instanceof Error ? error.message : String(error);
       }
       qmp = undefined;
-      // A QEMU that ran for a long time did not fail at its start, so the delay begins anew.
+      // A QEMU that ran for a long time did not fail at its start, so the backoff is reset.
       waitMs = performance.now() - beganMs > RESTART_MS_MAX * 10 ? RESTART_MS : waitMs;
       if (!this.#isDetached()) {
-        log.error(
-          { problem: this.#problem, againInMs: waitMs },
-          "the recovered guest does not run; it is started again",
-        );
+        log.error({ problem: this.#problem, againInMs: waitMs }, "the recovered VM is not running; restarting it");
         await sleep(waitMs, this.#detached.signal);
       }
     }
@@ -181,7 +177,7 @@ export class GuestRun {
     return qmp;
   }
 
-  /** True when the guest has switched itself off, false when its QEMU is gone or this program leaves. */
+  /** True when the guest has powered itself off, false when its QEMU has exited or this process detaches. */
   async #watch(qmp: QmpClient): Promise<boolean> {
     const { promise: isOff, resolve } = Promise.withResolvers<boolean>();
     const leave = (): void => {
@@ -214,13 +210,13 @@ export class GuestRun {
     try {
       const { status } = await qmp.execute("query-status", {});
       this.#problem =
-        status === "io-error" ? "the guest stands still: its disk cannot be written, make room for it" : undefined;
+        status === "io-error" ? "the VM is paused because its disk cannot be written: free up space" : undefined;
       if (status === "io-error") {
         this.#options.log.error({}, this.#problem ?? "");
         await qmp.execute("cont", {});
       }
     } catch (error) {
-      this.#options.log.debug({ error }, "QEMU does not say how its guest is");
+      this.#options.log.debug({ error }, "cannot query the VM's status from QEMU");
     }
   }
 
@@ -228,10 +224,10 @@ export class GuestRun {
     const { consoleLog, log } = this.#options;
     try {
       if (statSync(consoleLog).size > CONSOLE_BYTES_MAX) {
-        truncateSync(consoleLog); // QEMU appends, and so goes on at the new end.
+        truncateSync(consoleLog); // QEMU appends, and so continues at the new end.
       }
     } catch (error) {
-      log.warn({ error }, "the log of a guest's console cannot be cut");
+      log.warn({ error }, "cannot truncate the VM's console log");
     }
   }
 }

@@ -1,8 +1,9 @@
 /**
- * QEMU's arguments for a guest whose points are here, from the description that its source has sent.
+ * QEMU arguments for a recovered guest, from the description that its source has sent.
  *
- * A source describes sizes, buses and models, and no more: every text of it is checked, every path and program is the vault's own.
- * Beside its hardware a machine has a channel for the guest agent, a device that tells of panics, a serial console and a display.
+ * A source describes only sizes, buses and models: every string is validated, and every path and executable is the
+ * vault's own. Besides its hardware, a machine gets a guest agent channel, a pvpanic device, a serial console and a
+ * display.
  */
 import { join } from "node:path";
 import { Failure } from "../../../lib/failure.ts";
@@ -49,7 +50,7 @@ export const MACHINE_FILES = {
   display: "vnc.sock",
 } as const;
 
-/** A source described a machine that cannot be built. Its points are kept all the same. */
+/** A source sent an invalid machine description. Its points are still stored. */
 export class MachineFailure extends Failure<{ readonly code: "BadMachine"; readonly field: string }> {}
 
 const PROCESSORS_MAX = 255;
@@ -79,7 +80,7 @@ export function assertMachine(
   }
   const wrong = nics.find(({ mac }) => !MAC.test(mac));
   if (wrong !== undefined) {
-    refuse("nics", `has the MAC address ${wrong.mac}, which is none`);
+    refuse("nics", `has the invalid MAC address ${wrong.mac}`);
   }
 }
 
@@ -89,7 +90,7 @@ export function listMachineArguments(plan: MachinePlan): readonly string[] {
   return [
     ...listSurroundings({ ...plan, isTest, hasBridge: hasBridge(plan) }),
     ...["-accel", accelerator, "-cpu", "max"],
-    // Without graphics a BIOS speaks on the serial console, too, where a test reads.
+    // Without graphics the BIOS also writes to the serial console, which a test reads.
     ...["-machine", `${machine.chipset},usb=off${isTest ? ",graphics=off" : ""}`],
     ...["-m", `${machine.memoryMiB}M`, "-smp", String(machine.processors), "-rtc", "base=utc"],
     ...["-device", "pvpanic", "-serial", "chardev:console"],
@@ -135,7 +136,7 @@ export function listSurroundings(plan: Surroundings): readonly string[] {
   ];
 }
 
-/** Joining a bridge needs a helper program, and QEMU needs setuid to give up root. */
+/** Joining a bridge needs a helper program, and QEMU needs setuid to drop root. */
 function listConfinement({ hasBridge, sandbox }: Surroundings): readonly string[] {
   const denied = sandbox === undefined ? ",elevateprivileges=deny,spawn=deny" : ",spawn=deny";
   return ["-sandbox", `on,obsolete=deny${hasBridge ? "" : denied}`, ...(sandbox?.args ?? [])];
@@ -179,7 +180,7 @@ function listBoot(boot: MachinePlan["boot"]): readonly string[] {
   ];
 }
 
-/** The name of a disk's block node, by its place in the machine's description. */
+/** The name of a disk's block node, by its index in the machine's description. */
 export const diskNodeOf = (index: number): string => `disk${index}`;
 
 export function encodeDiskNode(
@@ -216,7 +217,7 @@ function listDisks({ machine, disks, keyFile }: MachinePlan): readonly string[] 
   return [...[...controllers].flatMap((controller) => ["-device", controller]), ...devices];
 }
 
-/** Puts on one hub the guest's NICs, a network that gives addresses but leads nowhere, and the port probe. */
+/** Connects the guest's NICs, an isolated network with DHCP, and the port probe to one hub. */
 const listIsolation = (socket: string): readonly string[] => [
   ...["-netdev", "user,id=nowhere,restrict=on", "-netdev", "hubport,id=hub-nowhere,hubid=0,netdev=nowhere"],
   ...["-netdev", `stream,id=probe,server=off,addr.type=unix,addr.path=${escape(socket)}`],

@@ -1,6 +1,6 @@
 /**
- * QEMU builds the machines that sources describe, and GuestRun keeps it there. No guest runs: QEMU waits before the first
- * instruction.
+ * QEMU accepts the machines that sources describe, and GuestRun supervises it. No guest runs: QEMU waits before the
+ * first instruction.
  */
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { execFileSync } from "node:child_process";
@@ -42,7 +42,7 @@ const plain: RecoveredMachine = {
 };
 const seven = Array.from({ length: 7 }, (_, index) => ({ id: `disk ${index}`, bus: "sata" }) as const);
 
-describe("QEMU takes the machine of a test", () => {
+describe("QEMU accepts the machine of a test", () => {
   test.each<[string, Partial<RecoveredMachine>]>([
     ["with a BIOS", {}],
     ["without a network", { nics: [] }],
@@ -93,7 +93,7 @@ describe("a guest that was started", () => {
     const own = join(directory, "run");
     mkdirSync(own, { recursive: true });
     const monitor = `unix:${join(own, MACHINE_FILES.monitor)},server=on,wait=off`;
-    // A machine without a processor.
+    // A machine without a CPU.
     const args = ["-machine", "none", "-nodefaults", "-display", "none", "-qmp", monitor];
     return {
       prepare: () => Promise.resolve({ binary, args, directory: own, workDirectory: own, isNiced: false }),
@@ -110,7 +110,7 @@ describe("a guest that was started", () => {
     }
   };
 
-  test("is started anew when its QEMU is lost, found again by the next program, and gone when it is stopped", async () => {
+  test("is restarted when its QEMU dies, adopted by the next process, and terminated when stopped", async () => {
     let mayRunCount = 0;
     const run = await GuestRun.start(optionsOf(), () => {
       mayRunCount += 1;
@@ -129,7 +129,7 @@ describe("a guest that was started", () => {
     expect(mayRunCount).toBe(1);
   });
 
-  test("does not run when nobody could be told, or when its machine cannot be built", async () => {
+  test("does not run if the start cannot be recorded, or QEMU cannot be launched", async () => {
     const refuse = (): Promise<void> => Promise.reject(new Error("the disk is full"));
     await expect(GuestRun.start(optionsOf(), refuse)).rejects.toThrow(failureWith("Error", "the disk is full"));
     expect(await isQemuThere(join(directory, "run"))).toBe(false);

@@ -1,6 +1,5 @@
 /**
- * Puts a guest back into a QEMU from its memory, up to the moment before it runs: pages are written into a QEMU that waits, as a
- * standby's are, and the device state is given to it as at a takeover.
+ * Loads saved memory into a paused QEMU: pages are written as for a standby, and the device state is loaded as in a takeover.
  */
 import { readFileSync } from "node:fs";
 import { connect } from "node:net";
@@ -22,14 +21,14 @@ import { MemoryMisfit } from "./saved-arguments.ts";
 import { type QemuSandbox, shareSocket } from "./qemu-sandbox.ts";
 
 export type MemoryLoad = {
-  /** How to launch QEMU, with the arguments from saved-arguments.ts. */
+  /** The launch options, with the arguments from saved-arguments.ts. */
   readonly launch: QemuLaunch;
   readonly sandbox: QemuSandbox | undefined;
   readonly machine: SavedMachine;
   readonly deviceState: Buffer;
   /** Reads pages of the guest by their offset in bytes. Resolves with "zeros" if the range holds nothing else. */
   readonly readPages: (offset: number, bytes: number) => Promise<Buffer | "zeros">;
-  /** How long ago the guest's memory was taken. */
+  /** The age of the saved memory. */
   readonly ageMs: () => number;
   readonly shimPath: string;
   readonly log: Log;
@@ -39,21 +38,21 @@ export type LoadedGuest = {
   readonly qmp: QmpClient;
   /** Lets the guest run. Its clocks catch up afterwards, by a few minutes in each step. */
   readonly goOn: () => Promise<void>;
-  /** Gives up the guest without running it. The caller has to end its QEMU. */
+  /** Releases the guest without running it. The caller has to terminate its QEMU. */
   readonly drop: () => void;
 };
 
 const READ_BYTES = 4 * 1024 * 1024;
-/** The most that the shim makes up for at once, because a guest's timekeeping takes no larger jump. */
+/** The largest clock step of the shim, because a guest's timekeeping tolerates no larger jump. */
 const CLOCK_STEP_MS = 290_000;
 /** The pause between clock steps, so that the guest notices each one. */
 const CLOCK_REST_MS = 1_500;
-/** How long the connection stays open for the agent in the guest to read its command. */
+/** The time that the guest agent gets to read its command. */
 const AGENT_MS = 10_000;
 /** The most that clock steps make up for. A guest that is further behind has to set its clock by its own means. */
 const CLOCK_MS_MAX = 24 * 3_600_000;
 
-/** Throws a {@link MemoryMisfit} if this QEMU cannot take the guest; the QEMU is ended then. */
+/** Throws a {@link MemoryMisfit} if this QEMU cannot load the guest, and terminates QEMU. */
 export async function loadMemory(load: MemoryLoad): Promise<LoadedGuest> {
   const { launch, shimPath } = load;
   let shim: Shim | undefined;
@@ -116,7 +115,7 @@ function assertSameVersion({ accelerator, qemuVersion, arguments: given }: Saved
   const model = /^(model=)?(max|host)\b/.test(given.findLast(({ name }) => name === "cpu")?.value ?? "");
   const release = (version: string): string => version.split(".").slice(0, 2).join(".");
   if (accelerator === "tcg" && model && release(qemuVersion) !== release(own)) {
-    throw new MemoryMisfit(`its processor was emulated by QEMU ${qemuVersion}, and this computer has ${own}`);
+    throw new MemoryMisfit(`its CPU was emulated by QEMU ${qemuVersion}, but this host has ${own}`);
   }
 }
 
@@ -128,7 +127,7 @@ type Portion = {
   readonly pages: Buffer | undefined;
 };
 
-/** In a QEMU that waits only firmware and tables may hold anything; the guest's own memory stays untouched where it has zeros. */
+/** In a new QEMU only firmware and tables can be non-zero, so zero pages of guest RAM are skipped. */
 function writePages(memory: GuestMemory, { block, at, bytes, pages }: Portion): void {
   const isFresh = !isBootBlock(block);
   if (pages === undefined && isFresh) {
@@ -160,7 +159,7 @@ async function goOn({ launch, ageMs, log }: MemoryLoad, qmp: QmpClient, shim: Sh
   putForward(shim, behindMs);
   await qmp.execute("cont", {});
   announceGuest(qmp).catch((error: unknown) => {
-    log.warn({ error }, "the network was not told where the guest is now");
+    log.warn({ error }, "cannot announce the VM on the network");
   });
   catchUp(qmp, shim, behindMs - CLOCK_STEP_MS)
     .then(() => {
@@ -170,7 +169,7 @@ async function goOn({ launch, ageMs, log }: MemoryLoad, qmp: QmpClient, shim: Sh
     })
     .catch((error: unknown) => {
       if (qmp.isOpen) {
-        log.warn({ error }, "the clock of a guest that went on from its memory is behind: set it in the guest");
+        log.warn({ error }, "the clock of a VM that resumed from saved memory is behind: set it in the guest OS");
       }
     })
     .finally(() => {

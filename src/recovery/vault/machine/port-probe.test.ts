@@ -5,11 +5,11 @@ const guest = "525400770a0b";
 const bytes = (hex: string): Buffer => Buffer.from(hex.replaceAll(" ", ""), "hex");
 const probeOf = (address?: string): PortProbe => new PortProbe({ macs: ["52:54:00:77:0A:0B"], port: 5432, address });
 
-/** Who has `wanted`? Tell `sender`. */
+/** An ARP request from `sender` for `wanted`. */
 const askWho = (sender: string, wanted: string): Buffer =>
   bytes(`ffffffffffff ${guest} 0806 0001 0800 06 04 0001 ${guest} ${sender} 000000000000 ${wanted}`);
 
-/** The guest's answer to a SYN: from its port, with these flags. */
+/** The guest's reply to a SYN: from its port, with these flags. */
 function answerTo(syn: Buffer, flags: string): Buffer {
   const [own, other] = [syn.toString("hex", 30, 34), syn.toString("hex", 26, 30)];
   const ports = `${syn.toString("hex", 36, 38)} ${syn.toString("hex", 34, 36)}`;
@@ -19,7 +19,7 @@ function answerTo(syn: Buffer, flags: string): Buffer {
   );
 }
 
-test("a guest that asks for its gateway gets an answer, is asked for its port, and its answer counts", () => {
+test("replies to an ARP request for the gateway, probes the port, and records the result", () => {
   const probe = probeOf();
   expect(probe.ask()).toEqual([]);
   const [claim] = probe.take(askWho("0a4d000a", "0a4d0001"));
@@ -36,7 +36,7 @@ test("a guest that asks for its gateway gets an answer, is asked for its port, a
   expect(probe.answer).toBe("open");
 });
 
-test("a guest that looks whether its address is free is left alone, and frames of others teach nothing", () => {
+test("ignores duplicate address detection, and frames from other MAC addresses", () => {
   const probe = probeOf();
   expect(probe.take(askWho("00000000", "0a4d000a"))).toEqual([]);
   expect(probe.take(bytes(askWho("0a4d0002", "0a4d0001").toString("hex").replaceAll(guest, "525500000202")))).toEqual(
@@ -46,7 +46,7 @@ test("a guest that looks whether its address is free is left alone, and frames o
   expect(probe.take(Buffer.alloc(60))).toEqual([]);
 });
 
-test("a silent guest is asked at the address that the configuration names, with right checksums", () => {
+test("probes a silent guest at the configured address, with correct checksums", () => {
   const [syn = Buffer.alloc(0)] = probeOf("192.0.2.1").ask();
   const sum = (part: Buffer): number => {
     let total = 0;

@@ -1,10 +1,10 @@
 /**
- * Finds out whether a guest listens on a TCP port, in a network where nobody else is.
+ * TCP port probe for a guest in an isolated network.
  *
- * It is a neighbour that lives from Ethernet frames alone: it learns the guest's IPv4 addresses from what the guest says, claims
- * every other address that the guest asks for (the guest may want its gateway before it answers), sends a SYN, and knows by the
- * SYN-ACK. So no port of this computer leads to the guest, and the guest may have any address. QEMU's own forwarding takes a
- * connection before the guest has answered, which proves nothing.
+ * It works on raw Ethernet frames: it learns the guest's IPv4 addresses from its traffic, replies to ARP requests for
+ * every other address (the guest may need its gateway before it responds), sends a SYN, and waits for the SYN-ACK. So
+ * no port of this host leads to the guest, and the guest may have any address. QEMU's port forwarding accepts a
+ * connection before the guest has responded, which proves nothing.
  */
 import { randomBytes } from "node:crypto";
 
@@ -52,7 +52,6 @@ export class PortProbe {
     return this.#guests.size === 0 ? "nowhere" : this.#answer;
   }
 
-  /** The questions to send now. */
   ask(): readonly Buffer[] {
     const port = this.#port;
     return port === undefined
@@ -60,7 +59,7 @@ export class PortProbe {
       : [...this.#guests.values()].map((guest) => writeSegment(guest, port, SYN, randomBytes(4).readUInt32BE()));
   }
 
-  /** What is to be sent in answer to a frame of the network. */
+  /** Returns the frames to send in reply. */
   take(frame: Buffer): readonly Buffer[] {
     if (frame.length < 34 || !this.#macs.has(frame.toString("hex", 6, 12))) {
       return [];
@@ -79,7 +78,7 @@ export class PortProbe {
     if (!isProbe) {
       this.#learn(sender, frame.subarray(6, 12));
     }
-    // A guest asks for its own address to see that nobody else has it.
+    // A request for the guest's own address is duplicate address detection.
     if (!isQuestion || isProbe || this.#guests.has(wanted.toString("hex"))) {
       return [];
     }
@@ -124,7 +123,7 @@ export class PortProbe {
 const isUnicast = ([first = 0]: Buffer): boolean => first > 0 && first < 224;
 
 /**
- * An address in the guest's own subnet, so that a guest without a gateway can answer. It is the second or third of the guest's
+ * An address in the guest's own subnet, so that a guest without a gateway can reply. It is the second or third of the guest's
  * block of four, which is no network or broadcast address in any subnet down to /30.
  */
 function neighbourOf(address: Buffer): Buffer {
@@ -147,7 +146,7 @@ function writeSegment({ address, mac }: Neighbour, port: number, flags: number, 
   own.copy(packet, 12);
   address.copy(packet, 16);
   packet.writeUInt16BE(sumUp(packet), 10);
-  // 60 bytes is the shortest frame that there is.
+  // The minimum Ethernet frame size is 60 bytes.
   return Buffer.concat([mac, OWN_MAC, Buffer.of(IPV4 >> 8, IPV4 & 0xff), packet, segment], 60);
 }
 

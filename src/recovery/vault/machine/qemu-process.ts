@@ -1,9 +1,9 @@
 /**
  * A QEMU that outlives the process that started it. It is identified by its monitor socket: a client that can connect
- * talks to the right QEMU, and if nothing listens there, no QEMU runs.
+ * reaches the right QEMU, and if nothing listens there, no QEMU runs.
  *
- * In its directory stand its sockets, `qemu.pid` and `qemu.log`, which has what it says. It is a session of its own, with an
- * environment made for it.
+ * Its directory contains its sockets, `qemu.pid` and its output in `qemu.log`. It runs in its own session, with a
+ * minimal environment.
  */
 import { spawn } from "node:child_process";
 import { closeSync, mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -14,18 +14,18 @@ import { Failure } from "../../../lib/failure.ts";
 import { connectWithRetry, type QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { MACHINE_FILES } from "./machine-arguments.ts";
 
-/** QEMU does not start; the message has its own last words. */
+/** QEMU failed to start; the message includes the tail of its log. */
 export class QemuStartFailure extends Failure<{ readonly code: "QemuNotStarted" }> {}
 
 export type QemuLaunch = {
   readonly binary: string;
   readonly args: readonly string[];
   readonly directory: string;
-  /** Where QEMU runs: an encrypted layer names the one below it without a path. */
+  /** The working directory: an encrypted layer names the one below it without a path. */
   readonly workDirectory: string;
-  /** Runs only on what others leave of the processors. */
+  /** Runs at a low CPU priority. */
   readonly isNiced: boolean;
-  /** The shim, for a guest that goes on from its memory. */
+  /** The shim, for a guest that resumes from saved memory. */
   readonly preload?: string | undefined;
 };
 
@@ -57,11 +57,11 @@ export async function launchQemu(launch: QemuLaunch): Promise<QmpClient> {
   const given = new AbortController();
   const isGone = new Promise<never>((_resolve, reject) => {
     child.once("error", (cause) => {
-      const says = `${binary} cannot be run (${cause.message}): install QEMU, or name it as qemu in the vault's configuration`;
+      const says = `${binary} cannot be run (${cause.message}): install QEMU, or set qemu to its path in the vault's configuration`;
       reject(new QemuStartFailure({ code: "QemuNotStarted" }, says, { cause }));
     });
     child.once("exit", (status, signal) => {
-      const says = `QEMU ended with ${signal ?? `status ${status ?? 0}`} at its start: ${readLastWords(directory)}`;
+      const says = `QEMU exited with ${signal ?? `status ${status ?? 0}`} at startup: ${readLastWords(directory)}`;
       reject(new QemuStartFailure({ code: "QemuNotStarted" }, says));
     });
   });
@@ -77,13 +77,13 @@ export async function launchQemu(launch: QemuLaunch): Promise<QmpClient> {
 export function readLastWords(directory: string): string {
   try {
     const text = readFileSync(logOf(directory), "utf8").trim();
-    return text === "" ? "it said nothing" : text.slice(-LAST_WORDS_LENGTH);
+    return text === "" ? "no output" : text.slice(-LAST_WORDS_LENGTH);
   } catch {
-    return "it said nothing";
+    return "no output";
   }
 }
 
-/** Whether there is a QEMU whose monitor is in this directory. */
+/** True if there is a QEMU whose monitor is in this directory. */
 export function isQemuThere(directory: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(monitorOf(directory));
@@ -97,7 +97,7 @@ export function isQemuThere(directory: string): Promise<boolean> {
   });
 }
 
-/** Ends QEMU and resolves when it is gone. A guest that runs in it loses its power. */
+/** Terminates QEMU, which powers its guest off, and resolves when it has exited. */
 export async function endQemu(directory: string, monitor?: QmpClient): Promise<void> {
   const qmp = monitor ?? ((await isQemuThere(directory)) ? await findMonitor(directory) : undefined);
   await qmp?.execute("quit", {}, { timeoutMs: QUIT_MS }).catch(() => undefined);
@@ -111,7 +111,7 @@ export async function endQemu(directory: string, monitor?: QmpClient): Promise<v
   }
 }
 
-/** Resolves with undefined if the monitor does not answer, as when QEMU's main loop hangs. */
+/** Resolves with undefined if the monitor does not respond, as when QEMU's main loop hangs. */
 const findMonitor = (directory: string): Promise<QmpClient | undefined> =>
   connectWithRetry(monitorOf(directory), { withinMs: QUIT_MS }).catch(() => undefined);
 

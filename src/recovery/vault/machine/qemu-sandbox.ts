@@ -2,8 +2,8 @@
  * Confines the QEMU of a vault that runs as root. QEMU opens layers (read-only), key, taps and sockets, and then changes to a user
  * of its own and into a chroot, before the VM's first instruction.
  *
- * The chroot is the folder of the run's overlays. QEMU cannot create or rename files there, so the vault never follows a link that
- * QEMU has made. The folder's group is QEMU's uid, which is how a restarted vault knows it.
+ * The chroot is the directory of the run's overlays. QEMU cannot create or rename files there, so the vault never follows a link that
+ * QEMU has created. The directory's group is QEMU's uid, which is how a restarted vault knows it.
  */
 import { execFile } from "node:child_process";
 import { randomInt } from "node:crypto";
@@ -50,7 +50,7 @@ export async function prepareSandbox(
   return { root, args };
 }
 
-/** Lets QEMU open a file of its run's folder under the same path as outside. Does nothing if that folder is no sandbox. */
+/** Lets QEMU open a file of its run's directory under the same path as outside. Does nothing if that is not a sandbox. */
 export async function shareWithQemu(path: string): Promise<void> {
   const root = dirname(path);
   const { gid, mode } = await stat(root);
@@ -78,7 +78,7 @@ export async function shareSocket<Result>(
   return listen().finally(() => chown(dirname(inside), 0, 0));
 }
 
-/** Returns where `path` is in the chroot, with its folders created and no file there. */
+/** Returns where `path` is in the chroot, with its directories created and no file there. */
 async function preparePath(root: string, path: string): Promise<string> {
   const inside = join(root, path);
   await mkdir(dirname(inside), { recursive: true });

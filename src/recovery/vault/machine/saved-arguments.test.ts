@@ -1,4 +1,4 @@
-/** What a source says of a machine becomes that machine here, and nothing more than a machine. */
+/** A source's description reproduces its machine here, and grants no access to the host. */
 import { describe, expect, test } from "@jest/globals";
 import { failureWith, type Names } from "../../../../test/fixtures/messages.ts";
 import { describeMachine } from "../../courier/machine-description.ts";
@@ -40,7 +40,7 @@ const describeOf = (words: readonly string[]): Parameters<typeof listSavedArgume
     ramBlocks: [{ name: "ram", bytes: 2 ** 31 }],
   });
 
-test("the same devices stand on the vault's own disks, networks and console, and no path has left the source", () => {
+test("the same devices use the vault's disks, networks and console, and no path leaves the source", () => {
   const saved = describeOf(command);
   expect(JSON.stringify(saved)).not.toMatch(/\/(run|var|etc)\//);
   const args = listSavedArguments(saved, plan);
@@ -56,7 +56,7 @@ test("the same devices stand on the vault's own disks, networks and console, and
   expect(valuesOf("-serial")).toEqual(["chardev:console"]);
 });
 
-describe("[recovery-cold-boot] a guest boots, and it is known why", () => {
+describe("[recovery-cold-boot] falls back to a boot, with a reason", () => {
   const without = (name: string): readonly string[] => command.filter((word) => word !== name);
   test.each<[string, readonly string[], Names]>([
     ["an accelerator that is not here", [...without("-accel"), "-enable-kvm"], "KVM"],
@@ -68,14 +68,14 @@ describe("[recovery-cold-boot] a guest boots, and it is known why", () => {
     expect(() => listSavedArguments(describeOf(words), plan)).toThrow(failureWith("MemoryMisfit", why));
   });
 
-  test("the processor of another host, where the guest was given all of it", () => {
+  test("a different CPU, with host passthrough", () => {
     const words = command.map((word) => ({ tcg: "kvm", qemu64: "host" })[word] ?? word);
     expect(() => listSavedArguments(describeOf(words), { ...plan, accelerator: "kvm" })).toThrow(
       failureWith("MemoryMisfit/HostCpu"),
     );
   });
 
-  test("values that a source has made up", () => {
+  test("forged values", () => {
     const saved = describeOf(command);
     const devices = [{ name: "device", value: "virtio-net-pci,romfile=/etc/shadow" }];
     expect(() => listSavedArguments({ ...saved, arguments: [...saved.arguments, ...devices] }, plan)).toThrow(

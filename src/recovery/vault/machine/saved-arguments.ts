@@ -1,8 +1,8 @@
 /**
- * QEMU's arguments for a machine that goes on from its memory: to the guest it has to be the one that it was in, to the last device.
+ * QEMU arguments for a guest that resumes from saved memory, which requires exactly the same devices.
  *
- * The source says which devices those are, and nothing else. Only devices that QEMU emulates by itself are taken, no value may name a
- * file, and what lies behind them (disks, networks, the console) is the vault's own, as for a guest that boots.
+ * The source specifies only the devices. Only those that QEMU emulates by itself are accepted, no value may name a
+ * file, and their backends (disks, networks, the console) are the vault's own, as for a guest that boots.
  */
 import { Failure } from "../../../lib/failure.ts";
 import { encodeQemuValues, parseQemuValues, type QemuValues } from "../../../lib/qemu-options.ts";
@@ -17,7 +17,7 @@ import {
   type MachinePlan,
 } from "./machine-arguments.ts";
 
-/** The guest cannot go on on this computer; the message says why, as the end of a sentence. */
+/** The guest cannot resume on this host. The message is a clause that gives the reason. */
 export class MemoryMisfit extends Failure<{ readonly code: "MemoryMisfit" }> {
   constructor(why: string, cause?: unknown) {
     super({ code: "MemoryMisfit" }, why, { cause });
@@ -27,7 +27,7 @@ export class MemoryMisfit extends Failure<{ readonly code: "MemoryMisfit" }> {
 export type SavedPlan = Omit<MachinePlan, "network"> & {
   /** One network for each NIC; the last one serves all further NICs. With null the NICs are not connected. */
   readonly networks: readonly MachineNetwork[] | null;
-  /** This computer's processor, in the form that a machine description uses. */
+  /** This host's CPU, in the form that a machine description uses. */
   readonly processor: string;
 };
 
@@ -43,7 +43,7 @@ const DEVICES = [
 const NAME = /^[A-Za-z0-9][-\w.]*$/;
 /** A value may not contain a slash, so that it cannot be a path. */
 const VALUE = /^[-\w.:+ =@]*$/;
-/** These keys are dropped, because they name files or things that are made anew here. */
+/** These keys are dropped, because they name files or things that are recreated here. */
 const DROPPED = new Set([
   ...["accel", "append", "dtb", "dumpdtb", "firmware", "initrd", "kernel", "pflash0", "pflash1", "vhostfd"],
   ...["confidential-guest-support", "memory-encryption"],
@@ -64,23 +64,21 @@ export function listSavedArguments(saved: SavedMachine, plan: SavedPlan): readon
 function assertFits({ accelerator, processor, unknown, arguments: given }: SavedMachine, plan: SavedPlan): void {
   const [name] = unknown;
   if (name !== undefined) {
-    throw new MemoryMisfit(`its QEMU was started with -${name}, and nobody here knows what that changes`);
+    throw new MemoryMisfit(`its QEMU was started with -${name}, whose effect is unknown`);
   }
   if (accelerator !== plan.accelerator) {
     const names = { kvm: "KVM", tcg: "emulation" } as const;
-    throw new MemoryMisfit(`it ran with ${names[accelerator]}, and this computer uses ${names[plan.accelerator]}`);
+    throw new MemoryMisfit(`it ran with ${names[accelerator]}, but this host uses ${names[plan.accelerator]}`);
   }
   if (processor !== null && processor !== plan.processor) {
-    throw new MemoryMisfit(
-      "it was given all that the processor of its host can do, and this computer has another one",
-    ).withSubcode("HostCpu");
+    throw new MemoryMisfit("it used host CPU passthrough, and this host has a different CPU").withSubcode("HostCpu");
   }
   if (!given.some((argument) => argument.name === "nodefaults")) {
-    throw new MemoryMisfit("its QEMU was started without -nodefaults, so nobody knows all of its devices");
+    throw new MemoryMisfit("its QEMU was started without -nodefaults, so its device list is incomplete");
   }
 }
 
-/** What stands behind a device, and the value by which the device finds it. */
+/** A device's backend, and the property that refers to it. */
 type Behind = { readonly key: "drive" | "netdev" | "chardev"; readonly id: string; readonly args: readonly string[] };
 
 class SavedBuilding {
@@ -101,7 +99,7 @@ class SavedBuilding {
       case "nodefaults":
       case "chardev":
       case "netdev":
-        return []; // These are created when a device asks for them.
+        return []; // These are created when a device refers to them.
       case "no-acpi":
       case "no-hpet":
       case "usb":
@@ -134,7 +132,7 @@ class SavedBuilding {
       case "rtc":
         return [`-${name}`, encodeQemuValues(check(parseQemuValues(value, "type")))];
       default:
-        throw new MemoryMisfit(`its QEMU was started with -${name}, which is none that a vault knows`);
+        throw new MemoryMisfit(`its QEMU was started with -${name}, which the vault does not support`);
     }
   }
 
@@ -165,21 +163,21 @@ class SavedBuilding {
     return type.startsWith("rng-") ? ["-object", `rng-builtin,id=${id}`] : [];
   }
 
-  /** Other drives make devices whose place nobody knows; the flash of a UEFI is among the surroundings. */
+  /** Other drives create devices at unknown addresses. The UEFI flash comes from `listSurroundings`. */
   #listDrive({ if: kind = "ide" }: QemuValues): readonly string[] {
     if (kind !== "none" && kind !== "pflash") {
-      throw new MemoryMisfit(`its QEMU was started with -drive if=${kind}, and not with a -device for that disk`);
+      throw new MemoryMisfit(`its QEMU was started with -drive if=${kind}, not with a -device for that disk`);
     }
     return [];
   }
 
   #listDevice({ driver = "", ...given }: QemuValues): readonly string[] {
     if (!DEVICES.some((known) => known.test(driver))) {
-      throw new MemoryMisfit(`it has the device ${driver.slice(0, 64)}, which a vault does not give`);
+      throw new MemoryMisfit(`it has the device ${driver.slice(0, 64)}, which the vault does not support`);
     }
     const values = check(given);
     if ((values["romfile"] ?? "") !== "") {
-      throw new MemoryMisfit(`its ${driver} has a ROM of its own, which is not here`);
+      throw new MemoryMisfit(`its ${driver} has a custom ROM, which is not available here`);
     }
     const { drive, netdev, chardev, name } = values;
     const behind: readonly (Behind | undefined)[] = [
@@ -196,10 +194,10 @@ class SavedBuilding {
     const found = this.#saved.drives.find((each) => each.name === drive);
     const place = this.#plan.machine.disks.findIndex((disk) => disk.id === found?.disk);
     this.#othersCount += place < 0 ? 1 : 0;
-    // The disks of a running guest are cut by node names that come from their places in the description.
+    // Live snapshots address the disks by node names that are derived from their index in the description.
     const id = place < 0 ? `other${this.#othersCount}` : diskNodeOf(place);
     if (found === undefined) {
-      throw new MemoryMisfit(`nobody knows what its drive ${drive} is`);
+      throw new MemoryMisfit(`its drive ${drive} is unknown`);
     }
     if (found.disk === null) {
       const node = { driver: "null-co", "node-name": id, size: found.bytes, "read-zeroes": true, "read-only": true };
@@ -217,8 +215,8 @@ class SavedBuilding {
   }
 
   /**
-   * A virtio card goes on only where packets may have the headers that it was promised, as a tap has them. One that nobody
-   * has put into a bridge leads nowhere.
+   * A virtio NIC resumes only on a backend that supports the negotiated packet headers, such as a tap. A tap without a
+   * bridge is isolated.
    */
   #makeNetwork(): Behind {
     const index = this.#nicsCount;
@@ -249,7 +247,7 @@ function check(values: QemuValues): QemuValues {
   const wrong = kept.find(([key, value]) => !NAME.test(key) || !VALUE.test(value));
   if (wrong !== undefined) {
     throw new MemoryMisfit(
-      `its QEMU was started with ${wrong.join("=").slice(0, 128)}, which a vault does not take`,
+      `its QEMU was started with ${wrong.join("=").slice(0, 128)}, which the vault does not allow`,
     ).withSubcode("ForbiddenOption");
   }
   return Object.fromEntries(kept);

@@ -1,7 +1,6 @@
 /**
- * The network of a guest that is only tested: QEMU's user-mode network, which gives addresses and lets nothing out, and beside it
- * a neighbour that asks for a port (port-probe.ts). QEMU connects to a unix socket of ours and sends frames with their length
- * before them.
+ * Isolated network for boot tests: QEMU's restricted user-mode network for DHCP, and the port probe (port-probe.ts).
+ * QEMU connects to our unix socket and sends length-prefixed frames.
  */
 import { rmSync } from "node:fs";
 import { createServer, type Server, type Socket } from "node:net";
@@ -42,7 +41,7 @@ export class TestNetwork {
     });
   }
 
-  /** Listens at `path`, in a directory that only this user enters. */
+  /** Listens at `path`, in a directory that only this user can access. */
   static async open(path: string, probed: ProbedPort): Promise<TestNetwork> {
     rmSync(path, { force: true });
     const server = createServer();

@@ -1,4 +1,4 @@
-/** Calls `act` for each member of a list, for several at a time. After the first failure no more are begun. */
+/** Calls `act` for each item with limited concurrency. No further calls start after the first failure. */
 export async function runSideBySide<Member>(
   members: readonly Member[],
   atATime: number,
@@ -14,7 +14,7 @@ export async function runSideBySide<Member>(
       });
     }
   };
-  // Nothing is still under way when it rejects.
+  // Waits for all calls in progress before it rejects.
   const ended = await Promise.allSettled(Array.from({ length: atATime }, runNext));
   const failed = ended.find((each) => each.status === "rejected");
   if (failed !== undefined) {

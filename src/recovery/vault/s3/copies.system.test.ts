@@ -71,7 +71,7 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
     readonly disks = [Buffer.alloc(diskBytes), Buffer.alloc(MIB)];
     readonly store: GuestStore;
     readonly #folder: string;
-    /** What is ready to be sent, when that is asked for. */
+    /** The layers that are staged for upload. */
     waitingBytes = (): number => 0;
     damaged: readonly number[] = [];
     rules = { everyMs: 0, wholeEveryMs: HOUR_MS, lockedForMs: HOUR_MS };
@@ -95,7 +95,7 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
           { id: "root", bytes: diskBytes },
           { id: "data", bytes: MIB },
         ],
-        // Every point but the newest goes when it is copied.
+        // Every point but the newest expires when it is copied.
         retention: { ...DEFAULT_RETENTION, recentMs: 0, recentMax: 2, hourlyMs: 0, dailyMs: 0 },
       });
       return new CopiedStore(uid, folder, keyFile, store);
@@ -117,7 +117,7 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
       return number;
     }
 
-    /** With a copier that knows nothing but what the one before has written down. */
+    /** Uses a new copier, which has only the stored record of the previous one. */
     async copy(signal = new AbortController().signal, throttle?: Throttle): Promise<void> {
       const copier = await GuestCopier.load({
         store: this.#folder,
@@ -205,7 +205,7 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
       }
       await guest.store.close();
 
-      // As docs/guides/dr/s3-copies.md says it.
+      // The procedure of docs/guides/dr/s3-copies.md.
       const folder = mkdtempSync(join(directory, "stock-"));
       const newest = present(copies[0], "a copy");
       const objects = await openObjects();
@@ -224,13 +224,13 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
     300_000,
   );
 
-  test("[s3-resume] a copy that was broken off is gone on with, and no part that has arrived is sent again", async () => {
+  test("[s3-resume] an interrupted copy resumes without resending uploaded parts", async () => {
     const guest = await CopiedStore.open("torn");
     await guest.write(0, 0, randomBytes(24 * MIB));
     const point = await guest.keep();
     const stop = new AbortController();
     const first = new CountingThrottle();
-    // All but the last piece: one of the two parts is whole.
+    // All but the last chunk: one of the two parts is complete.
     first.onPass = async () => {
       if (first.sentBytes >= guest.waitingBytes() - 65_536) {
         await partArrived("torn");
@@ -248,7 +248,7 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
     expect(areEqual(await restore(present(copy, "a copy")), guest.contents.get(point))).toBe(true);
   }, 300_000);
 
-  test("nobody takes a copy away, and what is written over it does not count", async () => {
+  test("a copy cannot be deleted, and overwrites are ignored", async () => {
     const guest = await CopiedStore.open("locked");
     await guest.write(0, 0, randomBytes(MIB));
     const point = await guest.keep();
@@ -324,7 +324,7 @@ runIfThere(`copies in an S3 store${s3ServerMissing === undefined ? "" : ` (${s3S
     expect(Date.parse(renewed.manifest.lockedUntil)).toBe(Date.now() + 600_000);
   }, 300_000);
 
-  test("copies that 377fd027 wrote restore whole, plain and encrypted", async () => {
+  test("copies that 377fd027 wrote restore intact, plain and encrypted", async () => {
     // A dump of its bucket, layers first, with the SHA-256 of what each disk held at each point.
     const dump = readFileSync(
       new URL("../../../../test/fixtures/recovery/s3-copies-377fd027.json.br", import.meta.url),

@@ -1,23 +1,23 @@
-/** Why points are not copied or not read back, each with the sentence that says what to do about it. */
+/** Errors of S3 copies and restores. Each message includes the remedy. */
 import { Failure } from "../../../lib/failure.ts";
 
 export type CopyFailureDetail = {
   readonly code:
-    /** The S3 store does not answer, or answers that it cannot. It may do so later. */
+    /** The S3 store does not respond, or reports a transient error. */
     | "Unreachable"
-    /** The bucket is not there, or has no Object Lock. */
+    /** The bucket does not exist, or has no Object Lock. */
     | "Bucket"
-    /** The store does not know the access key, or it may not do what is needed. */
+    /** The access key is unknown, or has insufficient permissions. */
     | "Rights"
     /** The store rejects this request as invalid or unsupported. Other requests may succeed. */
     | "Rejected"
-    /** An upload that was begun is gone. */
+    /** A multipart upload no longer exists. */
     | "UploadGone"
     /** The store has no such point or object. */
     | "NotFound"
-    /** What the store has is not what was written. */
+    /** The stored object differs from what was written. */
     | "Damaged"
-    /** This computer lacks a file, a program or room. */
+    /** A file, an executable or free space is missing on this host. */
     | "Local";
 };
 
@@ -36,15 +36,15 @@ type Answer = {
   readonly $metadata?: { readonly httpStatusCode?: number | undefined };
 };
 
-const NO_BUCKET = "make one with Object Lock, which most stores can only switch on when a bucket is made";
+const NO_BUCKET = "create one with Object Lock, which most stores can enable only at bucket creation";
 const TLS_ERROR = /CERT|SELF_SIGNED|UNABLE_TO|ERR_TLS|EPROTO/;
 /** Transfer errors, which have the status of an invalid request. */
 const TRANSFER_ERRORS = ["RequestTimeout", "IncompleteBody", "BadDigest"];
 
 type Meaning = {
-  /** What the store calls the error. */
+  /** The S3 error names. */
   readonly names: readonly string[];
-  /** The HTTP status that has this meaning when the answer carries none of the names. */
+  /** The HTTP status that matches if none of the names does. */
   readonly status?: number;
   readonly code: CopyFailureDetail["code"];
   readonly says: (place: StorePlace, action: string) => string;
@@ -60,28 +60,27 @@ const MEANINGS: readonly Meaning[] = [
   {
     names: ["ObjectLockConfigurationNotFoundError"],
     code: "Bucket",
-    // MinIO gives this answer for a missing bucket too.
+    // MinIO returns this for a missing bucket too.
     says: ({ bucket }) => `the bucket ${bucket} is missing or has no Object Lock: ${NO_BUCKET}`,
   },
   {
     names: ["InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "ExpiredToken"],
     code: "Rights",
-    says: ({ endpoint }) =>
-      `${endpoint} does not accept the access key: look at accessKeyIdPath and secretAccessKeyPath`,
+    says: ({ endpoint }) => `${endpoint} does not accept the access key: check accessKeyIdPath and secretAccessKeyPath`,
   },
   {
     names: ["RequestTimeTooSkewed"],
     code: "Rights",
-    says: ({ endpoint }) => `the clocks of this computer and of ${endpoint} differ too much: set them by NTP`,
+    says: ({ endpoint }) => `the clocks of this host and of ${endpoint} differ too much: synchronize them with NTP`,
   },
   {
     names: ["AccessDenied"],
     status: 403,
     code: "Rights",
     says: ({ bucket }, action) =>
-      `the access key may not ${action} in ${bucket}: give it the rights that docs/guides/dr/s3-copies.md lists`,
+      `the access key may not ${action} in ${bucket}: give it the permissions that docs/guides/dr/s3-copies.md lists`,
   },
-  { names: ["NoSuchUpload"], code: "UploadGone", says: () => "the store has given up an upload that was begun" },
+  { names: ["NoSuchUpload"], code: "UploadGone", says: () => "the store has discarded an unfinished upload" },
   {
     names: ["NoSuchKey", "NoSuchVersion"],
     status: 404,
@@ -116,11 +115,11 @@ const isRejection = ({ name = "", $metadata }: Answer): boolean =>
 
 function explainSilence({ name, message, code = "", $metadata }: Answer, place: StorePlace, action: string): string {
   if (TLS_ERROR.test(code)) {
-    const remedy = "name its authority's certificate in copies.caPath";
+    const remedy = "set copies.caPath to its CA certificate";
     return `the certificate of ${place.endpoint} is not trusted (${code}): ${remedy}`;
   }
   const isAnswer = $metadata?.httpStatusCode !== undefined;
-  const remedy = isAnswer ? "look at the store's log" : "look at the line, the firewall and copies.endpoint";
+  const remedy = isAnswer ? "check the store's log" : "check the network, the firewall and copies.endpoint";
   const reason = [code, message].filter((text) => text !== undefined && text !== "").join(", ");
   return `${place.endpoint} did not ${action} (${reason === "" ? (name ?? "") : reason}): ${remedy}`;
 }

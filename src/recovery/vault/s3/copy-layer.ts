@@ -1,9 +1,9 @@
 /**
- * Makes the layers that are sent to the S3 store: qcow2 files as the vault has them, with the same encryption and key, each over the
- * one that was sent before. One holds all that has changed between two points that are copied, however many lie between them.
+ * Staging of the layers for the S3 store: qcow2 files with the vault's encryption and key, each backed by the previous
+ * upload. A layer holds all changes between two copied points, however many points are between them.
  *
- * They lie in `copies/layers` of the guest's store until they are sent. While one is made its point is pinned, so the vault merges
- * nothing up to it; that takes as long as reading what has changed, and not as long as sending it.
+ * They stay in `copies/layers` of the guest's store until they are sent. The point is pinned, which blocks merges up to
+ * it, only while its changes are read, and not during the upload.
  */
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
@@ -24,7 +24,7 @@ import { type PointReader } from "../store/point-reader.ts";
 export type LayerOrder = {
   readonly part: CopyPart;
   readonly file: string;
-  /** The layer of the disk that was made before; undefined: this is the first one. */
+  /** The disk's previous layer; undefined for the first one. */
   readonly below: string | undefined;
 };
 export type LayerPlace = {
@@ -41,13 +41,13 @@ const EXPORT = "copy";
 const PIECES_AT_A_TIME = 4;
 const READ_BYTES = 8 * 1024 * 1024;
 /**
- * Changes are copied in units of this size: smaller pieces would have to be completed from the layers below, which are
+ * Changes are copied in units of this size: smaller writes would have to be completed from the layers below, which are
  * not here.
  */
 const GRAIN_BYTES = 4096;
 const ZEROS = Buffer.alloc(GRAIN_BYTES);
 
-/** Makes a layer for each part, in order, or undefined where nothing has changed. Overwrites files of the same name. */
+/** Creates a layer for each part, in order, or undefined where nothing has changed. Overwrites files of the same name. */
 export async function makeCopyLayers(
   place: LayerPlace,
   orders: readonly LayerOrder[],
@@ -82,7 +82,7 @@ export async function makeCopyLayers(
 
 const indexOf = ({ disks }: PointReader, { disk }: CopyPart): number => disks.findIndex(({ id }) => id === disk.id);
 
-/** What has changed, in whole grains. */
+/** The changed ranges, aligned to granules. */
 async function listGrains(reader: PointReader, part: CopyPart): Promise<readonly DiskPart[]> {
   const changed = await reader.listChanged(indexOf(reader, part), part, part.since);
   return joinParts(
@@ -132,7 +132,7 @@ async function copyGrains(
   });
 }
 
-/** Consecutive grains that all hold data, or all hold zeros; then `data` is undefined. */
+/** Consecutive granules that all hold data, or all hold zeros; then `data` is undefined. */
 type Run = DiskPart & { readonly data: Buffer | undefined };
 
 async function readRuns(

@@ -1,10 +1,10 @@
 /**
- * What the S3 store has, in version 1 of its format. Nothing of it ever changes.
+ * Layout of the S3 store, format version 1. All objects are immutable.
  *
- *   points/SITE/UID/CHAIN/NNNNNNNNNN.json          {@link CopyManifest}: a point is there when, and only when, this object is
+ *   points/SITE/UID/CHAIN/NNNNNNNNNN.json          {@link CopyManifest}: a point exists if and only if this object does
  *   layers/SITE/UID/CHAIN/CCCC-NNNNNNNNNN.qcow2    a layer of a disk; each names the one below it as its backing file
  *
- * A point is in its disks' last layers. With all layers of the chain in one folder stock tools read it:
+ * A point is in its disks' last layers. With all layers of the chain in one directory, stock tools read it:
  *
  *   qemu-img convert -O raw LAYER disk.raw
  *
@@ -58,7 +58,7 @@ const aManifest = anObject({
   disks: aList(aCopiedDisk, STORED_DISKS_MAX),
 });
 
-/** Names the guest that copies belong to, and so their folder under both `points/` and `layers/`. */
+/** Names the guest that copies belong to, and so their prefix under both `points/` and `layers/`. */
 export type CopyOwner = { readonly site: string; readonly uid: string };
 
 /** The largest manifest that is read. A manifest names every layer. */
@@ -70,7 +70,7 @@ export const layerKey = ({ site, uid }: CopyOwner, chain: string, file: string):
 export const manifestKey = ({ site, uid }: CopyOwner, chain: string, point: number): string =>
   `${POINTS_PREFIX}${site}/${uid}/${chain}/${pointFile(point)}`;
 
-/** Undefined for an object that is no manifest. */
+/** Undefined for an object that is not a manifest. */
 export function parseManifestKey(key: string): (CopyOwner & { readonly chain: string }) | undefined {
   const [, site, uid, chain] = /^points\/([^/]+)\/([^/]+)\/([^/]+)\/[0-9]{10}[.]json$/.exec(key) ?? [];
   return site === undefined || uid === undefined || chain === undefined ? undefined : { site, uid, chain };
@@ -79,7 +79,7 @@ export function parseManifestKey(key: string): (CopyOwner & { readonly chain: st
 export const encodeCopyManifest = (manifest: CopyManifest): Buffer =>
   Buffer.from(`${JSON.stringify(manifest, undefined, 2)}\n`, "utf8");
 
-/** Throws a {@link CopyFailure} for what no vault has written. */
+/** Throws a {@link CopyFailure} for an invalid manifest. */
 export function parseCopyManifest(bytes: Uint8Array, key: string): CopyManifest {
   let version: unknown;
   try {
@@ -96,14 +96,14 @@ export function parseCopyManifest(bytes: Uint8Array, key: string): CopyManifest 
     }
     throw new CopyFailure("Damaged", `${key} was not written by a vault, or is damaged: ${error.message}`, error);
   }
-  const says = `${key} is of version ${JSON.stringify(version)}, and this program knows version ${FORMAT_VERSION}; use a newer one`;
+  const says = `${key} has version ${JSON.stringify(version)}, but this release supports version ${FORMAT_VERSION}; use a newer one`;
   throw new CopyFailure("Damaged", says);
 }
 
-/** Layers become files: none may lie outside of the folder that they are meant for. */
+/** Layer names become file names, so they must not escape their directory. */
 function assertFiles({ disks }: CopyManifest, key: string): void {
   const strange = disks.flatMap(({ layers }) => layers).find(({ file }) => parseLayerFile(file) === undefined);
   if (strange !== undefined) {
-    throw new CopyFailure("Damaged", `${key} names ${JSON.stringify(strange.file)}, which is no layer`);
+    throw new CopyFailure("Damaged", `${key} names ${JSON.stringify(strange.file)}, which is not a layer`);
   }
 }

@@ -21,14 +21,14 @@ const GIB = 1024 ** 3;
 const BLOCKS = 48;
 const rules: CopyRules = { everyMs: HOUR_MS, wholeEveryMs: 24 * HOUR_MS, lockedForMs: 240 * HOUR_MS };
 
-/** What each block of a disk holds: the point at which it was written last. */
+/** For each block of a disk, the point at which it was last written. */
 type Content = readonly number[];
 
-/** A vault and its S3 store in which a disk is a row of a few blocks. */
+/** A vault and its S3 store in which a disk is an array of a few blocks. */
 class PlayedVault {
   readonly #random: Random;
   readonly contents = new Map<number, readonly Content[]>();
-  /** Of each layer in the store, by its file: its blocks, or undefined where it holds nothing. */
+  /** The blocks of each stored layer, by file; undefined for unallocated blocks. */
   readonly #layers = new Map<string, readonly (number | undefined)[]>();
   points: SourcePoint[] = [];
   chains: CopyChain[] = [];
@@ -40,7 +40,7 @@ class PlayedVault {
     this.#random = new Random(seed);
   }
 
-  /** On the way the guest writes to a few blocks of its two disks. */
+  /** Meanwhile the guest writes to a few blocks of its two disks. */
   keep(): void {
     this.nowMs += 0.3 * HOUR_MS;
     const number = (this.points.at(-1)?.number ?? 0) + 1;
@@ -58,7 +58,7 @@ class PlayedVault {
     this.points.push({ number, at: keptAt, keptAt, kind: "Crash", lockedForMs, disks });
   }
 
-  /** Retention takes any point but the newest. */
+  /** Retention may remove any point but the newest. */
   merge(): void {
     if (this.points.length > 3) {
       this.points.splice(this.#random.below(this.points.length - 1), 1);
@@ -141,7 +141,7 @@ test("whatever the vault merges meanwhile, a copied point is what the disks held
   }
 });
 
-test("a chain is gone on with until whole disks are due, and points that nobody needs are not copied", () => {
+test("a chain is continued until a full copy is due, and unneeded points are not copied", () => {
   const vault = new PlayedVault(1);
   const copyAll = (): void => {
     while (vault.copy()) {

@@ -1,14 +1,14 @@
 /**
- * Decides what a vault copies next of a guest's points into its S3 store. Pure.
+ * Planner of a guest's S3 copies. Pure.
  *
- * A chain is a row of layers in the store for each disk: first the whole disk in parts, one after the other, and then what has
- * changed from one copied point to the next. Layers never change, so a new chain begins now and then; until that has its first
- * point, the one before it is gone on with.
+ * A chain is a sequence of layers in the store for each disk: first a full copy in consecutive parts, then the changes
+ * from one copied point to the next. Layers are immutable, so a new chain starts periodically; until that has its first
+ * point, the previous one is continued.
  *
- * Copying never holds up the vault's own merging for long, because no point has to stay until all of it was sent. If a
- * point was merged away between two parts, the next part shows a younger point. The copied disk is then a mixture,
- * which is corrected by copying all that has changed since the oldest of those points. Copying more than that is never
- * wrong, but copying less would be.
+ * Copying never blocks the vault's merges for long, because no point has to stay until it is fully uploaded. If a point
+ * was merged away between two parts, the next part comes from a newer point. The copied disk is then inconsistent,
+ * which is corrected by copying all changes since the oldest of those points. Copying more than that is safe; copying
+ * less is not.
  */
 import { parseLayerFile } from "../store/layer-file.ts";
 import { type PointManifest } from "../store/point-manifest.ts";
@@ -20,7 +20,7 @@ export type CopyRules = {
   readonly lockedForMs: number;
 };
 
-/** A point of the vault, as much as is needed to copy it and to tell of it. */
+/** The fields of a point that are needed to copy and describe it. */
 export type SourcePoint = Pick<PointManifest, "number" | "at" | "keptAt" | "kind" | "lockedForMs" | "disks">;
 
 /** `chain` is the vault's number for the disk, which an enlarged one keeps, and a shrunk one does not. */
@@ -36,11 +36,11 @@ export const aCopiedLayer = anObject({
 });
 
 export type DiskChain = PointDisk & {
-  /** How far the initial copy of the whole disk has come. */
+  /** The progress of the initial full copy. */
   readonly filledBytes: number;
-  /** What the disk had up to this point is in the layers. */
+  /** The layers contain all changes up to this point. */
   readonly since: number;
-  /** The point that the layers show; 0: a mixture. */
+  /** The point that the layers represent; 0 for a mix of several. */
   readonly shows: number;
   /** The disk's layers, the lowest first. */
   readonly layers: readonly CopiedLayer[];
@@ -55,15 +55,15 @@ export type CopyChain = {
   readonly startedAtMs: number;
   /** All layers of the chain are locked until this time; milliseconds since 1970. */
   readonly lockedUntilMs: number;
-  /** The point that is being copied or, while the chain rests, the one that was copied last. */
+  /** The point that is being copied or, while the chain is idle, the one that was copied last. */
   readonly target: CopyTarget | null;
   readonly targetAtMs: number;
-  /** The number of the newest point that is in the store as a whole; 0: none. */
+  /** The number of the newest point that is completely in the store; 0: none. */
   readonly copiedPoint: number;
   readonly disks: readonly DiskChain[];
 };
 
-/** What becomes one layer. */
+/** The content of one layer. */
 export type CopyPart = {
   readonly disk: PointDisk;
   readonly offset: number;
@@ -75,11 +75,11 @@ export type CopyPart = {
 export type CopyStep =
   | { readonly tag: "begin" }
   | { readonly tag: "copy"; readonly chain: string; readonly target: CopyTarget; readonly parts: readonly CopyPart[] }
-  /** All of the target is in the store, but for the manifest that says so. */
+  /** The target's data is in the store; only its manifest is missing. */
   | { readonly tag: "finish"; readonly chain: string; readonly target: CopyTarget };
 
 const GIB = 1024 ** 3;
-/** A disk is split only into parts of at least this size. A part lies on the vault's own disk while it is sent. */
+/** A disk is split only into parts of at least this size. A part is staged on the vault's own disk while it is sent. */
 const PART_BYTES_MIN = 8 * GIB;
 const PARTS_MAX = 32;
 /** The most layers that a disk may have in a chain, because reading gets slow with more. */
@@ -97,7 +97,7 @@ export function planCopy(
   points: readonly SourcePoint[],
   time: PlanTime,
 ): CopyStep | undefined {
-  // A locked point is preferred: it is still there when it is sent, and people find it in the vault's list.
+  // A locked point is preferred: it is still there when it is sent, and users find it in the vault's list.
   const isPreferred = ({ lockedForMs, keptAt }: SourcePoint): boolean =>
     lockedForMs > 0 && !isOver(Date.parse(keptAt), LOCKED_POINT_WAIT_MS, time.nowMs);
   const newest = points.findLast(isPreferred) ?? points.at(-1);
@@ -132,7 +132,7 @@ function isRenewalDue({ targetAtMs, lockedUntilMs }: CopyChain, { nowMs, rules }
 }
 
 /**
- * Whether a chain must not be continued: its lock has ended during an outage, it was begun while the clock was ahead, or the point
+ * True if a chain must not be continued: its lock has ended during an outage, it was begun while the clock was ahead, or the point
  * that it is copying is damaged.
  */
 export const isChainUnusable = (chain: CopyChain, damagedPoints: readonly number[], nowMs: number): boolean =>
@@ -145,7 +145,7 @@ function isPointDue(whole: CopyChain, newest: SourcePoint, { nowMs, rules }: Pla
   return isDue && hasRoom(whole, nowMs + rules.lockedForMs);
 }
 
-/** Whether there is nothing to do, whatever points the vault has. */
+/** True if there is nothing to do, whatever points the vault has. */
 export function areResting(chains: readonly CopyChain[], nowMs: number, rules: CopyRules): boolean {
   const [whole, ...others] = chains;
   return (
@@ -195,7 +195,7 @@ export const findChainDisk = (chain: CopyChain, { id, chain: number }: PointDisk
 
 const isNew = ({ number }: SourcePoint, { copiedPoint }: CopyChain): boolean => number > copiedPoint;
 const isUnderWay = ({ target, copiedPoint }: CopyChain): boolean => target !== null && target.number > copiedPoint;
-/** Whether the time has passed; also true if the clock was set back. */
+/** Also true if the clock was set back. */
 const isOver = (fromMs: number, durationMs: number, nowMs: number): boolean =>
   nowMs < fromMs || nowMs - fromMs >= durationMs;
 const hasRoom = ({ disks, lockedUntilMs }: CopyChain, untilMs: number): boolean =>
@@ -205,7 +205,7 @@ const hasRoom = ({ disks, lockedUntilMs }: CopyChain, untilMs: number): boolean 
 const isAhead = (chain: CopyChain, points: readonly SourcePoint[]): boolean =>
   isUnderWay(chain) && points.every(({ number }) => number < (chain.target?.number ?? 0));
 
-/** What has changed since a point can be told only while the vault has that one, or an earlier one. */
+/** The changes since a point are known only while the vault has that point, or an earlier one. */
 const canGoOn = ({ disks }: CopyChain, points: readonly SourcePoint[]): boolean =>
   disks.every(
     (disk) => !points.some((point) => listDisks(point).some(isSame(disk))) || findBase(disk, points) !== undefined,
@@ -250,7 +250,7 @@ function planPoint(chain: CopyChain, points: readonly SourcePoint[], newest: Sou
 
 /**
  * Stays with the point that is being copied while the vault has it, and never chooses an older one, because what the
- * layers hold cannot be taken back.
+ * layers hold cannot be undone.
  */
 function choosePoint(chain: CopyChain, points: readonly SourcePoint[], newest: SourcePoint): SourcePoint {
   const aimedAt = chain.target?.number ?? 0;

@@ -1,6 +1,6 @@
 /**
- * Reads copied points back from the S3 store alone: nothing of the vault that made them is needed but, where they are encrypted, its
- * key. What comes is checked against the hashes of the manifest.
+ * Restore from the S3 store. It needs nothing from the vault except the key of encrypted copies. Downloads are verified
+ * against the hashes in the manifest.
  */
 import { createHash } from "node:crypto";
 import { createReadStream, createWriteStream } from "node:fs";
@@ -31,14 +31,14 @@ export type FoundCopy = { readonly chain: string; readonly manifest: CopyManifes
 export type GuestCopies = {
   readonly newest: FoundCopy;
   readonly pointsCount: number;
-  /** Reads the manifests of all points, the youngest first. */
+  /** Reads the manifests of all points, the newest first. */
   readonly listPoints: () => Promise<readonly FoundCopy[]>;
 };
 
 export type RestoreOrder = {
   readonly copy: FoundCopy;
   readonly disk: CopiedDisk;
-  /** The directory that receives `NAME.raw`. It also holds a folder `layers` until the restore has ended. */
+  /** The directory that receives `NAME.raw`. It also holds a subdirectory `layers` until the restore has ended. */
   readonly directory: string;
   readonly keyFile: string | undefined;
   readonly onProgress: (says: string) => void;
@@ -71,17 +71,16 @@ export async function findGuests(objects: ObjectStore): Promise<readonly GuestCo
   return found.sort((one, other) => (nameOf(one) < nameOf(other) ? -1 : 1));
 }
 
-/** Writes the disk as a raw image, with holes where it is empty. What has arrived before a break is not read again. */
+/** Writes the disk as a sparse raw image. Layers that were downloaded before an interruption are reused. */
 export async function restoreDisk(objects: ObjectStore, order: RestoreOrder): Promise<string> {
   const { copy, disk, directory, keyFile, onProgress } = order;
   if (copy.manifest.isEncrypted && keyFile === undefined) {
-    const says =
-      "the copies are encrypted: name the file with the vault's key in encryptionKeyPath of the configuration";
+    const says = "the copies are encrypted: set encryptionKeyPath in the configuration to the vault's key file";
     throw new CopyFailure("Local", says);
   }
   const image = join(directory, `${nameDisk(copy.manifest, disk)}.raw`);
   if (await isFile(image)) {
-    throw new CopyFailure("Local", `${image} is there already: remove it, or name another directory`);
+    throw new CopyFailure("Local", `${image} already exists: remove it, or choose another directory`);
   }
   const folder = join(directory, "layers");
   await mkdir(folder, { recursive: true, mode: 0o700 });
@@ -118,7 +117,7 @@ async function readSmall(objects: ObjectStore, object: StoredObject): Promise<Bu
     chunks.push(chunk);
     bytes += chunk.length;
     if (bytes > COPY_MANIFEST_BYTES_MAX) {
-      throw new CopyFailure("Damaged", `${object.key} is too large for a manifest: no vault has written it`);
+      throw new CopyFailure("Damaged", `${object.key} is too large for a manifest: it was not written by a vault`);
     }
   }
   return Buffer.concat(chunks);
@@ -132,8 +131,8 @@ async function fetchLayer(objects: ObjectStore, { copy, layer, path }: Fetch): P
   const key = layerKey(guest, chain, layer.file);
   await pipeline(await objects.read({ key, versionId: layer.versionId }), createWriteStream(path, { mode: 0o600 }));
   if (!(await isWhole(path, layer))) {
-    const says = `${key} is not what the vault has written: its hash differs. Restore another point`;
-    throw new CopyFailure("Damaged", `${says}, best one of another chain than ${chain}`);
+    const says = `${key} is damaged: its hash differs. Restore another point`;
+    throw new CopyFailure("Damaged", `${says}, preferably from a chain other than ${chain}`);
   }
 }
 
@@ -152,8 +151,8 @@ async function assertRoom(folder: string, layers: readonly CopiedLayer[]): Promi
   const { bavail, bsize } = await statfs(folder);
   const neededBytes = layers.reduce((sum, { bytes }) => sum + bytes, 0);
   if (neededBytes > bavail * bsize) {
-    const says = `the layers of the disk take ${writeSize(neededBytes)}, and ${folder} has room for`;
-    throw new CopyFailure("Local", `${says} ${writeSize(bavail * bsize)}: name a directory on a larger disk`);
+    const says = `the layers of the disk take ${writeSize(neededBytes)}, but the free space in ${folder} is`;
+    throw new CopyFailure("Local", `${says} ${writeSize(bavail * bsize)}: choose a directory on a larger disk`);
   }
 }
 

@@ -1,8 +1,8 @@
 /**
- * What a vault has copied of a guest's points into its S3 store: `copies/record.json` in the guest's store, whole at any moment. It
- * lies there because it speaks of the layers beside it. Without it the next copy begins with the whole disks.
+ * State of a guest's S3 copies: `copies/record.json` in the guest's store, written atomically, next to the layers that
+ * it describes. Without it the next copy is a full one.
  *
- *   copies/layers/CCCC-NNNNNNNNNN.qcow2    what is being sent, see copy-layer.ts
+ *   copies/layers/CCCC-NNNNNNNNNN.qcow2    staged layers, see copy-layer.ts
  */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -31,7 +31,7 @@ export type StagedLayer = {
 
 export type CopyRecord = {
   readonly version: 1;
-  /** The bucket that this record describes. With another bucket the copies begin anew. */
+  /** The bucket that this record describes. With another bucket the copies start over. */
   readonly bucket: string;
   /** The chains in use, the oldest first. */
   readonly chains: readonly CopyChain[];
@@ -54,12 +54,12 @@ export const newCopyRecord = (bucket: string): CopyRecord => ({
   staged: [],
 });
 
-/** Returns undefined if there is no record of this version. Then everything is copied anew, which loses nothing. */
+/** Returns undefined if there is no record of this version. Then everything is copied again, which loses nothing. */
 export async function readCopyRecord(folder: string): Promise<CopyRecord | undefined> {
   const bytes = await readFile(join(folder, FILE)).catch(ignoreMissing);
   try {
     const record = bytes === undefined ? undefined : (parseJsonText(bytes) as CopyRecord | null);
-    // Only vaults write the file, and always whole, so only its version is checked.
+    // Only vaults write the file, and always atomically, so only its version is checked.
     return (record?.version as number | undefined) === 1 ? (record ?? undefined) : undefined;
   } catch (error) {
     if (error instanceof MessageFailure) {
@@ -76,7 +76,7 @@ export async function writeCopyRecord(folder: string, record: CopyRecord): Promi
 /** Records that `chain` has copied `point`, and drops the older chains, which are not continued. */
 export function finishPoint(record: CopyRecord, chain: CopyChain, point: CopiedPoint): CopyRecord {
   const finished = { ...chain, copiedPoint: point.number };
-  // While a new chain began, the one before it may have got a younger point.
+  // The previous chain may have copied a newer point while the new chain was being filled.
   const points = [...record.points.filter(({ number }) => number !== point.number), point].sort(
     (one, other) => one.number - other.number,
   );

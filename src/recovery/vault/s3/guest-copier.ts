@@ -1,4 +1,4 @@
-/** Copies the points of one guest into the S3 store, step by step; each step can be broken off at any moment and is done again. */
+/** Copies the points of one guest to the S3 store in steps. Each step can be interrupted at any time and repeated. */
 import { randomBytes } from "node:crypto";
 import { mkdir, readdir, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
@@ -41,7 +41,7 @@ import {
 import { type ObjectStore } from "./object-store.ts";
 
 export type CopierOptions = {
-  /** The folder of the guest's store, which need not be open. */
+  /** The directory of the guest's store, which need not be open. */
   readonly store: string;
   readonly site: string;
   readonly uid: string;
@@ -53,7 +53,7 @@ export type CopierOptions = {
 
 export type CopyPlace = {
   readonly objects: ObjectStore;
-  /** Tells one bucket from another. */
+  /** Identifies the bucket. */
   readonly bucket: string;
   readonly rules: CopyRules;
   readonly keyFile: string | undefined;
@@ -112,7 +112,7 @@ export class GuestCopier {
     return 0;
   }
 
-  /** The undamaged points; none for a guest that was heard of but has not sent one. */
+  /** The undamaged points; none for a guest that has connected but has not sent one. */
   async #readPoints(): Promise<readonly PointManifest[]> {
     const points = (await readPointManifests(this.#options.store).catch(ignoreMissing)) ?? [];
     const damaged = this.#options.listDamaged();
@@ -132,7 +132,7 @@ export class GuestCopier {
     }
   }
 
-  /** Makes the layers of one point while the vault still has that point. */
+  /** Creates the layers of one point while the vault still has that point. */
   async #make(
     { chain: id, target, parts }: Extract<CopyStep, { tag: "copy" }>,
     { keyFile, signal }: CopyPlace,
@@ -173,7 +173,7 @@ export class GuestCopier {
     const chain = this.#findChain(staged.chain);
     const path = join(layersFolder(this.#folder), layer.file);
     if ((await stat(path).catch(ignoreMissing))?.size !== layer.bytes) {
-      await this.#keep({ ...this.#record, staged: [] }); // The missing or incomplete layer is made anew.
+      await this.#keep({ ...this.#record, staged: [] }); // The missing or incomplete layer is recreated.
       return 0;
     }
     const note = async (uploadId: string | null): Promise<void> => {
@@ -241,7 +241,7 @@ export class GuestCopier {
         await this.#keep(dropChain(this.#record, chain));
         throw new CopyFailure(
           "NotFound",
-          `${key} was deleted from the store, so whole disks are copied again: check who can bypass the bucket's locks`,
+          `${key} was deleted from the store, so a new full copy follows: check who can bypass the bucket's locks`,
           error,
         );
       }
@@ -255,7 +255,7 @@ export class GuestCopier {
     );
   }
 
-  /** Removes what a vault that was killed has left; nothing waits to be sent. */
+  /** Removes the leftovers of a killed vault. No layer may be staged. */
   async #clean(): Promise<void> {
     const folder = layersFolder(this.#folder);
     const files = await readdir(folder).catch(() => []);
@@ -270,8 +270,8 @@ export class GuestCopier {
 }
 
 /**
- * A layer that is damaged, or a disk that is full, is no reason to open the store anew, which would interrupt those who send points:
- * only where the storage daemon is gone the error stays as it is.
+ * A damaged layer or a full disk must not reopen the store, which would interrupt couriers. The error passes through
+ * unchanged only if the storage daemon is gone.
  */
 function explainReadError(error: unknown, point: number): unknown {
   const cause = error instanceof VaultStoreFailure ? error.cause : error;
@@ -279,5 +279,5 @@ function explainReadError(error: unknown, point: number): unknown {
     return error;
   }
   const says = `no copy of point ${point} could be prepared (error ${cause.detail.errno} of the vault's disk)`;
-  return new CopyFailure("Local", `${says}: look at its room, and run \`twinrun vault verify\``, error);
+  return new CopyFailure("Local", `${says}: check its free space, and run \`twinrun vault verify\``, error);
 }

@@ -1,6 +1,6 @@
 /**
- * Turns layers that came from elsewhere into a raw image. A qcow2 file can name other files of this computer to be read as a part of
- * it, so QEMU is told what lies below each layer, and one that wants a file beside it is refused.
+ * Converts untrusted layers into a raw image. A qcow2 file can refer to other files on this host, so each backing file
+ * is passed to QEMU explicitly, and a layer with an external data file is refused.
  */
 import { execFile } from "node:child_process";
 import { open } from "node:fs/promises";
@@ -17,7 +17,7 @@ const FEATURES_AT = 72;
  */
 const FEATURES_USED = 1n << 4n;
 
-/** Throws a {@link CopyFailure} if the file is not a layer as a vault makes them. */
+/** Throws a {@link CopyFailure} if the file is not in the vault's layer format. */
 export async function assertPlainLayer(path: string): Promise<void> {
   const head = Buffer.alloc(HEADER_BYTES);
   const file = await open(path, "r");
@@ -27,7 +27,7 @@ export async function assertPlainLayer(path: string): Promise<void> {
     await file.close();
   }
   if (head.readUInt32BE(0) !== MAGIC || (head.readBigUInt64BE(FEATURES_AT) & ~FEATURES_USED) !== 0n) {
-    throw new CopyFailure("Damaged", `${path} is no layer that a vault has made`);
+    throw new CopyFailure("Damaged", `${path} is not a layer that a vault created`);
   }
 }
 
@@ -45,8 +45,12 @@ export async function convertLayers(
   const args = ["convert", ...listKeyOptions(keyFile), "-O", "raw", `json:${JSON.stringify(stack)}`, image];
   await promisify(execFile)("qemu-img", args).catch((error: unknown) => {
     const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
-    const remedy = isMissing ? "install it (Debian: qemu-utils)" : "look at the room on the disk and at the key";
+    const remedy = isMissing ? "install it (Debian: qemu-utils)" : "check the free space and the key";
     const { stderr = "" } = error as { readonly stderr?: string };
-    throw new CopyFailure("Local", `qemu-img made no image: ${stderr.trim() || String(error)}; ${remedy}`, error);
+    throw new CopyFailure(
+      "Local",
+      `qemu-img could not create the image: ${stderr.trim() || String(error)}; ${remedy}`,
+      error,
+    );
   });
 }

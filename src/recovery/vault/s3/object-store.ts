@@ -1,5 +1,5 @@
 /**
- * A bucket with Object Lock in an S3 store. All of it throws a {@link CopyFailure}.
+ * Client for an S3 bucket with Object Lock. All methods throw a {@link CopyFailure}.
  *
  * Each object is written with a lock of its own, and each transfer with its hashes, so that one that arrives damaged is refused:
  * some stores ignore SHA-256, and those that reject it get MD5 alone. The client library is loaded when it is needed:
@@ -34,7 +34,7 @@ export type Upload = {
 type Part = { readonly number: number; readonly offset: number; readonly bytes: number };
 type Digests = { readonly md5: string; readonly sha256: string };
 type SentPart = { readonly PartNumber: number; readonly ETag: string; readonly ChecksumSHA256: string };
-/** Where a page of a list begins; empty for the first page. */
+/** Pagination marker; empty for the first page. */
 type Marker = readonly (string | undefined)[];
 type XmlRequest = { headers: Record<string, string>; readonly body: string };
 type KnownPart = Pick<Library.Part, "ETag" | "Size" | "ChecksumSHA256">;
@@ -44,19 +44,19 @@ const PART_BYTES_MIN = 16 * MIB;
 /** The protocol's limit is 10,000. */
 const PARTS_MAX = 9_000;
 const PARTS_AT_A_TIME = 3;
-/** How often a part is tried. The library itself does not retry a part that is sent through the throttle. */
+/** Attempts per part. The library itself does not retry a part that is sent through the throttle. */
 const ATTEMPTS_MAX = 3;
-/** How many bytes are sent at once when a rate is set. */
+/** The write size when a rate limit is set. */
 const PIECE_BYTES = 64 * 1024;
 const CONNECT_MS = 10_000;
 const SILENCE_MS = 120_000;
-/** A changed access key is taken up within this time. */
+/** A changed access key takes effect within this time. */
 const CREDENTIALS_MS = 60_000;
 const SILENT = { debug: ignore, info: ignore, warn: ignore, error: ignore };
 const CHECK_KEY = "layers/check";
 /** Longer than the clock skew that stores tolerate, because they reject a lock that ends in their past. */
 const CHECK_LOCK_MS = 3_600_000;
-/** What stores answer when an object has no lock. */
+/** The error names for an object without a lock. */
 const NO_LOCK = ["NoSuchObjectLockConfiguration", "ObjectLockConfigurationNotFoundError"];
 
 export class ObjectStore {
@@ -78,7 +78,7 @@ export class ObjectStore {
     this.#throttle = throttle;
   }
 
-  /** Asks the store nothing yet. Without a throttle it sends as fast as the line is. */
+  /** Sends no request yet. Without a throttle the upload rate is unlimited. */
   static async open(config: CopiesConfig, throttle?: Throttle): Promise<ObjectStore> {
     const library = await import("@aws-sdk/client-s3").catch((error: unknown) => {
       const says = "the package @aws-sdk/client-s3 is missing: install Twinrun with its optional packages";
@@ -107,7 +107,7 @@ export class ObjectStore {
     return new ObjectStore(library, client, { config, throttle });
   }
 
-  /** Throws where the bucket is missing, has no Object Lock, or the access key may not write to it. Leaves nothing there. */
+  /** Throws if the bucket is missing, has no Object Lock, or the access key may not write to it. Leaves nothing there. */
   async check(signal?: AbortSignal): Promise<void> {
     const { GetObjectLockConfigurationCommand: GetLock, AbortMultipartUploadCommand: Abort } = this.#library;
     const lock = await this.#ask("read the lock of the bucket", () =>
@@ -116,11 +116,11 @@ export class ObjectStore {
     if (lock.ObjectLockConfiguration?.ObjectLockEnabled !== "Enabled") {
       throw new CopyFailure(
         "Bucket",
-        `the bucket ${this.#config.bucket} has no Object Lock: make another one with it`,
+        `the bucket ${this.#config.bucket} has no Object Lock: create another one with it`,
       ).withSubcode("NoObjectLock");
     }
     const UploadId = await this.#begin(CHECK_KEY, Date.now() + CHECK_LOCK_MS, signal);
-    await this.#ask("give up uploads", () =>
+    await this.#ask("abort uploads", () =>
       this.#client.send(new Abort({ ...this.#bucket, Key: CHECK_KEY, UploadId }), abortBy(signal)),
     );
   }
@@ -136,7 +136,7 @@ export class ObjectStore {
     return versionId;
   }
 
-  /** Whether the store refused to show the last lock that was requested. */
+  /** True if the store refused to show the last lock that was requested. */
   get hasUnverifiedLocks(): boolean {
     return this.#hasUnverifiedLocks;
   }
@@ -337,7 +337,7 @@ export class ObjectStore {
     const data = Buffer.allocUnsafe(bytes);
     const { bytesRead } = await file.read(data, 0, bytes, offset);
     if (bytesRead < bytes) {
-      throw new CopyFailure("Local", "a layer that is being sent has got shorter: look at the vault's disk");
+      throw new CopyFailure("Local", "a layer was truncated during its upload: check the vault's disk");
     }
     const digests = digest(data);
     const sent = { PartNumber: number, ChecksumSHA256: digests.sha256 };
@@ -411,7 +411,7 @@ async function tryAgain<Result>(send: () => Promise<Result>, signal: AbortSignal
   }
 }
 
-/** Some stores tell one of the hashes of a part that has arrived, some the other. */
+/** Some stores report the MD5 of an uploaded part, others the SHA-256. */
 const isSame = ({ ETag, Size, ChecksumSHA256 }: KnownPart, bytes: number, { md5, sha256 }: Digests): boolean =>
   Size === bytes && (ChecksumSHA256 === sha256 || ETag === `"${Buffer.from(md5, "base64").toString("hex")}"`);
 

@@ -1,6 +1,6 @@
 /**
- * The vault's half of the talk with a courier (recovery/core/wire/vault-wire.ts): what it sends becomes the guest's next point,
- * and the point is whole only when its counts fit. All of it throws a {@link VaultRefusal}, or a VaultStoreFailure.
+ * Server side of a courier's session (recovery/core/wire/vault-wire.ts). The received data becomes the guest's next
+ * point, which is committed only if its counts match. All methods throw a {@link VaultRefusal} or a VaultStoreFailure.
  */
 import { promisify } from "node:util";
 import { zstdDecompress } from "node:zlib";
@@ -33,17 +33,19 @@ import { type VaultGuest } from "../guests/vault-guest.ts";
 import { VaultRefusal } from "../guests/vault-refusal.ts";
 import { samplePoints } from "../guests/guest-summary.ts";
 
-/** What this talk needs of the vault. */
+/** The vault's services for this session. */
 export interface CourierHost {
   /** Finds the guest, or creates it within its site's limit. Throws a {@link VaultRefusal}. */
   admit(site: string, hello: Hello): Promise<VaultGuest>;
-  /** The guest that this site's cluster returns under this uid, or has once wanted to. */
+  /** The guest that this site's cluster fails back under this uid, now or in the past. */
   findReturning(site: string, uid: string): { readonly guest: VaultGuest; readonly back: ClusterReturn } | undefined;
-  /** Whether this site may send the memory of its guests. */
+  /** True if this site may send the memory of its guests. */
   takesMemory(site: string): boolean;
-  /** How many more bytes this site may keep here, with `name` in the namespace of that VM; practically unlimited without a quota. */
+  /**
+   * The site's remaining quota in bytes, with `name` also that of the VM's namespace; practically unlimited without a quota.
+   */
   roomOf(site: string, name?: string): number;
-  /** Returns the vault's outlook for the guest. `freeBytes` is the free space on the vault's disk. */
+  /** Returns the capacity forecast and the guest's last test. `freeBytes` is the free space on the vault's disk. */
   outlookOf(guest: VaultGuest, freeBytes: number): VaultOutlook;
   noteReceived(guest: VaultGuest, bytes: number): void;
 }
@@ -59,7 +61,7 @@ const decompress = promisify(zstdDecompress);
 
 export class CourierSession {
   readonly guest: VaultGuest;
-  /** What the courier calls the guest. */
+  /** The courier's uid for the guest. */
   readonly #uid: string;
   /** The store that this courier fills: disks or memory. */
   readonly #shelf: PointSink;
@@ -138,7 +140,7 @@ export class CourierSession {
         this.#count(8 + 16 * frame.runs.length);
         return this.#writeZeros(frame);
       case "hashes":
-        throw new VaultRefusal("BadRequest", "a vault gives hashes and takes none");
+        throw new VaultRefusal("BadRequest", "a vault does not accept hashes");
       case "message":
         return this.#answer(frame.message);
     }
@@ -162,7 +164,7 @@ export class CourierSession {
     this.#host.noteReceived(this.guest, bytes);
   }
 
-  /** Enforces the site's quota. Overwritten blocks take no more room, so the store is measured before a refusal. */
+  /** Enforces the site's quota. Overwritten blocks take no more space, so the store is measured before a refusal. */
   async #checkRoom(bytes: number): Promise<void> {
     const { site } = this.guest.record;
     this.#unmeasuredBytes += bytes;
@@ -178,7 +180,7 @@ export class CourierSession {
       const says =
         this.#host.roomOf(site) > 0
           ? `the namespace of ${this.guest.name} has used up its storage in this vault: raise sites.${site}.gibPerNamespaceMax`
-          : `the points of site ${site} take all the room that this vault gives it; more is given by sites.${site}.gibMax`;
+          : `site ${site} has used up its storage in this vault: raise sites.${site}.gibMax`;
       throw new VaultRefusal("StorageFull", says);
     }
   }
@@ -222,13 +224,13 @@ export class CourierSession {
       this.guest.memory.expect(message.point);
       return;
     }
-    throw new VaultRefusal("BadRequest", `a courier that was welcomed sends no ${message.tag}`);
+    throw new VaultRefusal("BadRequest", `unexpected message ${message.tag} from a DR sender`);
   }
 
   async #sendHashes({ disk, firstGranule, count }: HashesWanted): Promise<void> {
-    // The answer waits in memory until the courier reads it.
+    // The response waits in memory until the courier reads it.
     if (count > HASHES_PER_FRAME_MAX) {
-      throw new VaultRefusal("BadRequest", `${count} hashes at a time; ask for ${HASHES_PER_FRAME_MAX} at most`);
+      throw new VaultRefusal("BadRequest", `${count} hashes at a time; request ${HASHES_PER_FRAME_MAX} at most`);
     }
     for (let done = 0; done < count; done += HASHES_AT_A_TIME) {
       const first = firstGranule + done;
@@ -243,11 +245,11 @@ export class CourierSession {
     if (frames !== this.#framesCount || bytes !== this.#bytes) {
       const says =
         `the point ends after ${frames} frames and ${bytes} bytes, but ${this.#framesCount} and ${this.#bytes} have arrived; ` +
-        "all since the last point has to come again";
+        "all data since the last point must be sent again";
       throw new VaultRefusal("NotWhole", says);
     }
     if (!isTime(atMs)) {
-      throw new VaultRefusal("BadRequest", `atMs is ${atMs}, which is no time`);
+      throw new VaultRefusal("BadRequest", `atMs is ${atMs}, which is not a valid time`);
     }
     const [changedBytes, incompressibleBytes] = [this.#changedBytes, this.#incompressibleBytes];
     this.#changedBytes = 0;
@@ -263,7 +265,7 @@ export class CourierSession {
     );
     const { freeBytes } = await store.room();
     const { number, at } = kept;
-    const says = this.#shelf === this.guest ? "a recovery point is kept" : "the memory of a recovery point is kept";
+    const says = this.#shelf === this.guest ? "recovery point stored" : "memory of a recovery point stored";
     this.guest.log.info({ point: number, at, bytes, changedBytes, kind }, says);
     const message: FromVault = {
       tag: "pointKept",
@@ -282,9 +284,9 @@ export type Greeting = {
   readonly site: string;
   readonly hello: Hello;
   readonly courier: ActiveCourier;
-  /** Whether the courier sends the guest's memory rather than its disks. */
+  /** True if the courier sends the guest's memory rather than its disks. */
   readonly isOfMemory: boolean;
-  /** Whether the courier's protocol allows `zeros` in place of hashes. */
+  /** True if the courier's protocol allows `zeros` in place of hashes. */
   readonly acceptsZeros: boolean;
   readonly send: (parts: VaultFrameParts) => void;
 };
@@ -301,7 +303,7 @@ type TalkParts = {
 const encodeSuperseded = ({ generation, by, reason, at, isPlanned }: Supersession): VaultFrameParts =>
   encodeVaultMessage({ tag: "superseded", generation, by, reason, at, isPlanned });
 
-/** The hello of a cluster that returns a guest gets the ids that the disks have in the points. */
+/** For a cluster in failback, translates the disk ids in its hello to those of the points. */
 async function admitSender(
   host: CourierHost,
   { site, hello, isOfMemory }: Greeting,
@@ -309,15 +311,15 @@ async function admitSender(
   assertHello(hello);
   const returning = host.findReturning(site, hello.guest.uid);
   if (returning === undefined) {
-    // Welcomed as a new guest, it would go on in its cluster although its site may have it by now.
+    // If admitted as a new guest, it would resume in its cluster although its source site may already run it.
     if (isReturnId(hello.guest.uid)) {
-      throw new VaultRefusal("NotAllowed", `this vault knows no return of ${hello.guest.name} by site ${site}`);
+      throw new VaultRefusal("NotAllowed", `this vault knows no failback of ${hello.guest.name} by site ${site}`);
     }
     return { guest: await host.admit(site, hello), hello };
   }
   const { guest, back } = returning;
   if (back.end === "CalledOff" || isOfMemory) {
-    const says = isOfMemory ? "a guest returns without its memory" : `the return of ${guest.name} was called off`;
+    const says = isOfMemory ? "a failback does not include memory" : `the failback of ${guest.name} was cancelled`;
     throw new VaultRefusal("NotAllowed", says);
   }
   const disks = hello.disks.map(({ id, bytes }) => ({
@@ -354,7 +356,7 @@ function welcomeTo(
 /** The store for the guest's memory. Throws if the site may not send memory, or there is no point yet. */
 function memoryOf(host: CourierHost, { name, points, memory, record: { site } }: VaultGuest): PointSink {
   if (!host.takesMemory(site)) {
-    const says = `site ${site} may not send the memory of its guests: set sites.${site}.memory in the vault's configuration`;
+    const says = `site ${site} may not send the memory of its VMs: set sites.${site}.memory in the vault's configuration`;
     throw new VaultRefusal("NotAllowed", says);
   }
   if (points.length === 0) {
@@ -363,7 +365,7 @@ function memoryOf(host: CourierHost, { name, points, memory, record: { site } }:
   return memory;
 }
 
-/** A uid is the name of a folder. */
+/** A uid is the name of a directory. */
 const UID = /^[A-Za-z0-9][-\w.]{0,127}$/;
 /** The most that a site can be configured with. With more, the vault would never say that a guest's points are late. */
 const OBJECTIVE_SECONDS_MAX = 86_400;
@@ -381,23 +383,23 @@ function assertHello({ guest, disks, objectiveSeconds, nowMs }: Hello): void {
   }
   const isWhole = disks.every(({ bytes }) => bytes > 0 && bytes % SECTOR_BYTES === 0);
   if (disks.length === 0 || new Set(disks.map(({ id }) => id)).size < disks.length || !isWhole) {
-    refuse(`disks must have at least one, each with an id of its own and a multiple of ${SECTOR_BYTES} bytes`);
+    refuse(`disks must list at least one disk, each with a unique id and a multiple of ${SECTOR_BYTES} bytes`);
   }
   const allBytes = disks.reduce((sum, { bytes }) => sum + bytes, 0);
   if (allBytes > GUEST_DISK_BYTES_MAX) {
-    refuse(`disks have ${allBytes} bytes together, and a vault takes ${GUEST_DISK_BYTES_MAX} of a guest at most`);
+    refuse(`disks have ${allBytes} bytes in total, but a vault accepts at most ${GUEST_DISK_BYTES_MAX} per VM`);
   }
   if (objectiveSeconds === 0 || objectiveSeconds > OBJECTIVE_SECONDS_MAX) {
     refuse(`objectiveSeconds must be from 1 to ${OBJECTIVE_SECONDS_MAX}, not ${objectiveSeconds}`);
   }
   if (!isTime(nowMs)) {
-    refuse(`nowMs is ${nowMs}, which is no time`);
+    refuse(`nowMs is ${nowMs}, which is not a valid time`);
   }
 }
 
 async function unpack(data: Uint8Array, rawBytes: number): Promise<Buffer> {
   const raw = await decompress(data, { maxOutputLength: rawBytes }).catch((error: unknown) => {
-    throw new VaultRefusal("BadRequest", "compressed blocks are damaged, or longer than they say", error);
+    throw new VaultRefusal("BadRequest", "compressed blocks are damaged, or longer than declared", error);
   });
   if (raw.byteLength !== rawBytes) {
     throw new VaultRefusal("BadRequest", `compressed blocks have ${raw.byteLength} bytes and not ${rawBytes}`);

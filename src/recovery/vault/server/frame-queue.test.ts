@@ -3,7 +3,7 @@ import { type FrameConnection } from "../../../platform/net/frame-connection.ts"
 import { type VaultFrame } from "../../core/wire/vault-wire.ts";
 import { FrameQueue } from "./frame-queue.ts";
 
-test("while too much waits nothing is read, and every frame has its turn", async () => {
+test("pauses reading while the queue is full, and delivers every frame in order", async () => {
   const said: string[] = [];
   const connection = {
     onFrame: ((): void => undefined) as (frame: VaultFrame) => void,

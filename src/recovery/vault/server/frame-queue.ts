@@ -1,6 +1,5 @@
 /**
- * Takes the frames of a connection one after another, each when the one before is done. While too much waits nothing more is
- * read, and so in the end the peer stops sending.
+ * Serial queue for the frames of a connection. Reading pauses while the queue is full, which applies backpressure to the peer.
  */
 import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
 import { type VaultFrame } from "../../core/wire/vault-wire.ts";
@@ -26,7 +25,7 @@ export class FrameQueue {
     };
   }
 
-  /** Discards pending and later frames but keeps reading: the peer may not read our answer until it has sent them. */
+  /** Discards pending and later frames but keeps reading: the peer may not read our response until it has sent them. */
   async end(): Promise<void> {
     this.#isOver = true;
     this.#waiting.length = 0;

@@ -1,4 +1,4 @@
-/** The vault's half of the talk with a reader that recovers guests elsewhere (recovery/core/wire/vault-wire.ts). */
+/** Server side of the session with a reader that recovers guests elsewhere (recovery/core/wire/vault-wire.ts). */
 import {
   encodeVaultMessage,
   type FromVault,
@@ -22,30 +22,30 @@ import {
 import { assertIntact } from "../guests/point-selection.ts";
 import { type PointReader } from "../store/point-reader.ts";
 
-/** What a reader may see and do. */
+/** The vault's services for a reader, restricted to its permissions. */
 export interface ReaderHost {
   /** Lists the guests of the reader's own site, or all guests for an operator. */
   listGuests(): readonly VaultGuest[];
   /** The uid by which this reader knows the guest. */
   uidOf(guest: VaultGuest): string;
-  /** Whether the user has agreed that this reader gets damaged data. */
+  /** True if the user has agreed that this reader gets damaged data. */
   allowsDamage(guest: VaultGuest): boolean;
   /**
-   * Whether the reader may see the guest's machine and its list of points, or with `point` read that one. An operator always may; a
-   * site only while the guest returns to it, and only the point that it is offered.
+   * True if the reader may see the guest's machine and its list of points, or with `point` read that one. An operator
+   * always may; a site only during a failback, and only the offered point.
    */
   mayRead(guest: VaultGuest, point?: number): boolean;
   /** Only for an operator; throws a {@link VaultRefusal} otherwise. Resolves with the guest's new generation. */
   startElsewhere(guest: VaultGuest, wanted: StartWanted): Promise<number>;
-  /** Keeps a point from retention for a while. Only for an operator; throws a {@link VaultRefusal} otherwise. */
+  /** Protects a point from retention for a while. Only for an operator; throws a {@link VaultRefusal} otherwise. */
   pin(guest: VaultGuest, point: number): Promise<void>;
   /** Records a test that a cluster has made. Only for an operator; throws a {@link VaultRefusal} otherwise. */
   noteTest(guest: VaultGuest, test: ClusterTest): Promise<void>;
   /** Reports that the disks at the guest's site hold that point. Throws a {@link VaultRefusal} for other readers. */
   takeBack(guest: VaultGuest, point: number): Promise<void>;
-  /** Goes on with a return from a cluster, or calls it off. Only for an operator; throws a {@link VaultRefusal} otherwise. */
+  /** Advances or cancels a failback from a cluster. Only for an operator; throws a {@link VaultRefusal} otherwise. */
   followReturn(guest: VaultGuest, wanted: ReturnWanted | ReturnCalledOff): Promise<ReturnProgress>;
-  /** The guest that the reader's cluster returns under this uid. The reader may ask where it is, and nothing else. */
+  /** The guest that the reader's cluster fails back under this uid. The reader may only query its location. */
   findReturning(uid: string): VaultGuest | undefined;
 }
 
@@ -71,7 +71,7 @@ const hasRecordOf = ({ record }: VaultGuest, { generation, at }: NonNullable<Sit
 export class ReaderSession {
   readonly #host: ReaderHost;
   readonly #acceptsFullLists: boolean;
-  /** Resolves when there is room for more. */
+  /** Resolves when the connection has drained. */
   readonly #send: (parts: VaultFrameParts) => Promise<void>;
   /** The point that was read last, which is kept open from one part to the next. */
   #open: OpenPoint | undefined;
@@ -108,7 +108,7 @@ export class ReaderSession {
     return this.#answerSite(message);
   }
 
-  /** Answers a site whose guest is elsewhere or is returning. A cluster asks for differences as well. */
+  /** Responds to a site whose guest is elsewhere or failing back. A cluster also requests differences. */
   async #answerSite(message: ToVault | FromVault): Promise<void> {
     if (message.tag === "siteWanted") {
       return this.#tellSite(message);
@@ -124,7 +124,7 @@ export class ReaderSession {
         message.tag === "differenceWanted" ? streamDifference(reader, message) : streamHashes(reader, message);
       return this.#sendAll(this.#find(message.guest), frames);
     }
-    throw new VaultRefusal("BadRequest", `a reader sends no ${message.tag}`);
+    throw new VaultRefusal("BadRequest", `unexpected message ${message.tag} from a reader`);
   }
 
   async #tellSite({ guest: uid, takesBack, superseded }: SiteWanted): Promise<void> {
@@ -165,12 +165,12 @@ export class ReaderSession {
   #find(uid: string): VaultGuest {
     const guest = this.#host.listGuests().find((each) => this.#host.uidOf(each) === uid);
     if (guest === undefined) {
-      throw new VaultRefusal("NotFound", `there is no guest with the uid ${uid}, or it is none of yours`);
+      throw new VaultRefusal("NotFound", `there is no VM with the uid ${uid}, or it belongs to another site`);
     }
     return guest;
   }
 
-  /** A message has a greatest length, so a long list has fewer points of each guest: ask for one by its name to get them all. */
+  /** Messages have a size limit, so a long list has fewer points per guest: request one by name to get them all. */
   #listGuests({ name, uid, point = Infinity }: GuestsWanted): readonly KeptGuest[] {
     const readable = this.#host.listGuests().filter((guest) => this.#host.mayRead(guest));
     const guests = readable.filter(
@@ -210,7 +210,7 @@ export class ReaderSession {
     if (!this.#host.mayRead(guest, point)) {
       throw new VaultRefusal(
         "NotAllowed",
-        `a site reads only the point with which a guest returns to it: ${guest.name} does not return to point ${point}`,
+        `a site may read only the point of a failback: ${guest.name} is not failing back to point ${point}`,
       );
     }
     const allowsDamage = this.#host.allowsDamage(guest);

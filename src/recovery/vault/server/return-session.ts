@@ -1,6 +1,6 @@
 /**
- * The vault's half of the talk with a site that takes its guest back (recovery/core/wire/vault-wire.ts): what its disks lack of the
- * point that was made when the guest ended here.
+ * Server side of a failback (recovery/core/wire/vault-wire.ts): streams the difference between the site's disks and the
+ * offered point.
  */
 import { promisify } from "node:util";
 import { constants, zstdCompress } from "node:zlib";
@@ -29,7 +29,7 @@ type Filled = { readonly run: DiskRun; readonly data: Buffer };
 const compress = promisify(zstdCompress);
 const FAST = { params: { [constants.ZSTD_c_compressionLevel]: 1 } };
 
-/** Throws a {@link VaultRefusal} for runs that are not of the disk. */
+/** Throws a {@link VaultRefusal} for runs that are not within the disk. */
 export async function* streamDifference(
   reader: PointReader,
   { disk, since, runs, from }: DifferenceWanted,
@@ -91,7 +91,7 @@ function* listBatches(runs: readonly DiskRun[]): Generator<readonly DiskRun[]> {
 
 /**
  * Yields a frame of zeros and one of blocks, ordered by their first offsets, so that the reader knows where to resume
- * after a break.
+ * after an interruption.
  */
 async function* encodeBatch(
   reader: PointReader,

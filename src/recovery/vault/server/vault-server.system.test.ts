@@ -29,7 +29,7 @@ async function greet(site: string, hello: Hello): Promise<VaultPeer> {
   return courier;
 }
 
-/** A disk of zeros with these pieces written over it, as a vault would have it. */
+/** A disk of zeros with these chunks written over it, as a vault would have it. */
 function layOver(disk: Buffer, frame: VaultFrame): void {
   if (frame.tag === "zeros") {
     frame.runs.forEach(({ offset, bytes }) => disk.fill(0, offset, offset + bytes));
@@ -52,7 +52,7 @@ async function readDisk(reader: VaultPeer, guest: string, point: number): Promis
   return disk;
 }
 
-test("what a courier sends becomes points, and each can be read as it was, also after a restart", async () => {
+test("received points can be read back unchanged, also after a restart", async () => {
   const courier = await bench.connect("site", "hamburg");
   const welcome = await courier.ask(helloOf("web", diskBytes), "welcome");
   expect(welcome).toMatchObject({ points: [], newestPoint: null, generation: 0 });
@@ -108,7 +108,7 @@ test("what a courier sends becomes points, and each can be read as it was, also 
   reader.close();
 });
 
-test("[point-count-mismatch] a point whose counts do not fit is refused, and what was sent counts for nothing", async () => {
+test("[point-count-mismatch] a point whose counts do not match is refused, and its data is not committed", async () => {
   const courier = await greet("hamburg", helloOf("torn", diskBytes));
   await courier.send(encodeZeros(0, [{ offset: 0, bytes: 512 }]));
   courier.endPoint("torn", { frames: 2 });
@@ -119,7 +119,7 @@ test("[point-count-mismatch] a point whose counts do not fit is refused, and wha
   again.close();
 });
 
-test("[stolen-certificate] whoever has stolen a source's certificate adds points, and takes none away that is locked", async () => {
+test("[stolen-certificate] a stolen site certificate can add points, but cannot remove locked ones", async () => {
   const owner = await greet("hamburg", helloOf("robbed", diskBytes));
   const data = randomBytes(MIB);
   await owner.send(encodeBlocks(0, [{ offset: 0, bytes: MIB }], data));
@@ -164,7 +164,7 @@ describe("one site", () => {
     thief.close();
   });
 
-  test("neither lists nor reads its own guests, for its certificate may be stolen", async () => {
+  test("neither lists nor reads its own guests, because its certificate may be stolen", async () => {
     const own = await bench.connect("site", "hamburg");
     expect((await own.ask({ tag: "guestsWanted", name: "shop/private" }, "guests")).guests).toEqual([]);
     const place = { guest: "private", point: 1, disk: 0 };
@@ -180,7 +180,7 @@ describe("one site", () => {
     own.close();
   });
 
-  test("reports no tests; one of a cluster is in the report once, however often it is told", async () => {
+  test("cannot report tests; a cluster's test is recorded once, however often it is reported", async () => {
     const at = new Date().toISOString();
     const seen = { point: 1, pointAt: at, at, result: "Passed", message: "it answered", durationSeconds: 9 } as const;
     const tested = { tag: "tested", guest: "private", by: "ProtectedVM shop/trial", ...seen } as const;
@@ -201,7 +201,7 @@ describe("one site", () => {
     courier.close();
   });
 
-  test("starts no guests elsewhere, and only an operator who is named sees any", async () => {
+  test("cannot start VMs elsewhere, and only a configured operator can list them", async () => {
     const own = await bench.connect("site", "hamburg");
     const start = { tag: "startWanted", guest: "private", by: "me", reason: "fun" } as const;
     expect(await own.ask(start, "refused")).toMatchObject({ code: "NotAllowed" });
@@ -230,7 +230,7 @@ describe("one site", () => {
       "objectiveSeconds",
     ],
     ["has no disk", "hamburg", helloOf("y", diskBytes, { disks: [] }), "BadRequest", "disks"],
-  ])("is told what is wrong when it %s", async (...[, site, hello, code, says]) => {
+  ])("gets a specific refusal when it %s", async (...[, site, hello, code, says]) => {
     const courier = await bench.connect("site", site);
     expect(await courier.ask(hello, "refused")).toMatchObject({ code, message: textWith(says) });
   });
@@ -241,7 +241,7 @@ describe("one site", () => {
     expect(refused.message).toEqual(textWith());
   });
 
-  test("has no more guests and no more room than it is given", async () => {
+  test("cannot exceed its VM and storage quotas", async () => {
     const first = await greet("narrow", helloOf("n1", diskBytes));
     const second = await bench.connect("site", "narrow");
     expect(await second.ask(helloOf("n2", diskBytes), "refused")).toMatchObject({ code: "NotAllowed" });
@@ -251,7 +251,7 @@ describe("one site", () => {
   });
 });
 
-test("a guest whose points get older than its objective is late, and monitors see that", async () => {
+test("a VM that violates its RPO is reported as late", async () => {
   const courier = await greet("hamburg", helloOf("late", diskBytes, { objectiveSeconds: 1 }));
   const isLate = /^twinrun_vault_guest_late{site="hamburg",guest="shop\/late"} 1$/m;
   const read = (service: "monitor" | "site", name: string): Promise<string> => bench.readFigures({ service, name });
@@ -263,7 +263,7 @@ test("a guest whose points get older than its objective is late, and monitors se
   courier.close();
 });
 
-test("[courier-term] the courier of the highest term is listened to, and of equal ones the newest", async () => {
+test("[courier-term] the courier of the highest term wins, and of equal ones the newest", async () => {
   const old = await greet("hamburg", helloOf("pair", diskBytes, { term: 3 }));
   const lower = await bench.connect("site", "hamburg");
   expect(await lower.ask(helloOf("pair", diskBytes, { term: 2 }), "refused")).toMatchObject({ code: "StaleTerm" });
@@ -274,7 +274,7 @@ test("[courier-term] the courier of the highest term is listened to, and of equa
   newer.close();
 });
 
-test("[superseded-source] a source is superseded when its guest is started elsewhere, and nothing that it says ends that", async () => {
+test("[superseded-source] a source is superseded when its guest is started elsewhere, and cannot revoke that", async () => {
   const courier = await greet("hamburg", helloOf("moved", diskBytes));
   const admin = await bench.connect("operator", "admin");
   const started = await admin.ask({ tag: "startWanted", guest: "moved", by: "ann", reason: "flood" }, "started");

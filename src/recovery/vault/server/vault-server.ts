@@ -1,9 +1,8 @@
 /**
- * The port of a vault. Sites send points and read their own, operators read all; see recovery/core/wire/vault-wire.ts.
+ * TLS server of a vault. Sites send points and read their own, operators read all; see recovery/core/wire/vault-wire.ts.
  *
- * A source can add and nothing else: there is no message with which it deletes, shortens or overwrites a point, and the
- * name in its certificate selects the only folder that it can reach. A refused peer is told why, and gets a moment to
- * read it.
+ * A source's access is append-only: no message deletes, shortens or overwrites a point, and the name in its certificate
+ * selects the only directory that it can reach. A refused peer is sent the reason, and gets a moment to read it.
  */
 import { type TLSSocket } from "node:tls";
 import { FrameConnection } from "../../../platform/net/frame-connection.ts";
@@ -33,7 +32,7 @@ import { type RefusedSender } from "../guests/refused-senders.ts";
 export interface VaultHost extends CourierHost {
   /** Throws a {@link VaultRefusal} for a peer with a valid certificate that the configuration does not name. */
   readerOf(peer: FrameConnection<unknown>["peer"]): ReaderHost;
-  /** With `sender` if a request of a courier of disks was refused. */
+  /** `sender` is set if the refused peer is a courier that sends disks. */
   noteRefused(refusal: VaultRefusal, sender?: RefusedSender): void;
 }
 
@@ -69,7 +68,7 @@ export class VaultServer {
       alsoServices: ["operator"],
       protocols: [...VAULT_PROTOCOLS, VAULT_MEMORY_PROTOCOL],
       onSocket: (socket: TLSSocket, peer) => {
-        // A peer that lost its power says nothing, and a courier may be silent for long.
+        // A peer that lost power sends no FIN, and a courier may be silent for long.
         socket.setKeepAlive(true, KEEP_ALIVE_MS);
         const connection = new FrameConnection({ socket, peer, decoder: new VaultDecoder("courier") });
         const isOfMemory = socket.alpnProtocol === VAULT_MEMORY_PROTOCOL;
@@ -125,7 +124,7 @@ type PeerOptions = {
   readonly log: Log;
 };
 
-/** One connection. What its first message is decides whether it is a courier's or a reader's. */
+/** One connection. Its first message determines whether the peer is a courier or a reader. */
 class PeerTalk implements ActiveCourier {
   readonly #connection: FrameConnection<VaultFrame>;
   readonly #host: VaultHost;
@@ -172,7 +171,7 @@ class PeerTalk implements ActiveCourier {
     this.#connection.close();
   }
 
-  /** Resolves when nothing of this peer is written any more. */
+  /** Resolves when this peer's last write has ended. */
   end(): Promise<void> {
     clearTimeout(this.#silence);
     this.#ending ??= this.#turns.end().then(async () => {
@@ -201,7 +200,7 @@ class PeerTalk implements ActiveCourier {
       return this.#courier.take(frame);
     }
     if (frame.tag !== "message") {
-      throw new VaultRefusal("BadRequest", "a courier says hello before it sends anything");
+      throw new VaultRefusal("BadRequest", "a DR sender must send hello first");
     }
     if (frame.message.tag === "hello") {
       return this.#greet(frame.message);
@@ -218,7 +217,7 @@ class PeerTalk implements ActiveCourier {
     if (service !== "site" || this.#reader !== undefined) {
       throw new VaultRefusal(
         "NotAllowed",
-        "only a source sends points, over a connection of its own, with the certificate of its site",
+        "only a source may send points, over a separate connection and with the certificate of its site",
       );
     }
     this.#sender = this.#isOfMemory ? undefined : { site: name, uid: hello.guest.uid, name: hello.guest.name };

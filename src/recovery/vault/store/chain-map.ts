@@ -1,4 +1,4 @@
-/** Where a chain of layers holds something. Only regions for which a layer has a table are read. */
+/** Allocation map of a layer chain. Only regions for which a layer has a table are read. */
 import { resolve } from "node:path";
 import { clipParts, type DiskPart, joinParts, listUnits, subtractParts } from "./disk-parts.ts";
 import { LayerTables, REGION_BYTES, SLICE_SPAN_BYTES } from "./layer-tables.ts";
@@ -65,7 +65,7 @@ export class ChainMap {
     this.#last = undefined;
   }
 
-  /** The pieces of `part` for which a layer has a table, one for each region. */
+  /** The ranges of `part` for which a layer has a table, one for each region. */
   listRegions(part: DiskPart): Promise<readonly DiskPart[]> {
     return this.#cache.use(this.#listFiles, (layers) =>
       findRegions(layers, part).flatMap((region) =>

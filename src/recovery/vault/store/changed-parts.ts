@@ -1,4 +1,4 @@
-/** Where a disk is not what it was at an earlier point. Layers know it without a look at the content. */
+/** Changed ranges of a disk between two points, from the layers' allocation tables alone. */
 import { type DiskPart } from "./disk-parts.ts";
 import { type StoreLayers } from "./store-layers.ts";
 

@@ -1,5 +1,5 @@
 /**
- * Compares what is read of a point's disk with the stored hashes.
+ * Compares data read from a point's disk with the stored hashes.
  *
  * The hash of a granule is that of the newest point that has one. Layers above that point may have no hashes yet, so a mismatch
  * alone proves nothing: unless they replace the whole granule, it is read again as that point shows it.
@@ -22,7 +22,7 @@ export type CheckedDiskParts = {
   /** The disk at each point up to the one that is read, the oldest first. None of them may be merged meanwhile. */
   readonly versions: readonly DiskVersion[];
   readonly client: LayerClient;
-  /** How many files `client` shows above the point. */
+  /** The number of files that `client` shows above the point. */
   readonly overlaysCount: number;
   readonly onDamage: (finding: DamageFinding) => Promise<never>;
 };
@@ -141,7 +141,7 @@ export class CheckedDisk {
       await this.#parts.onDamage({
         version,
         parts: [part],
-        problem: describePart(version, part, "are not what was kept"),
+        problem: describePart(version, part, "do not match their checksum"),
       });
     }
   }

@@ -1,9 +1,9 @@
 /**
- * Hashes of what each point brought, so that damage on the vault's disk is found.
+ * Checksums of each point's changes, to detect damage on the vault's disk.
  *
- * Format: `checksums/CCCC-NNNNNNNNNN` has for disk CCCC and point NNNNNNNNNN 16 bytes a granule of 64 KiB, in the order of the
+ * Format: `checksums/CCCC-NNNNNNNNNN` has for disk CCCC and point NNNNNNNNNN 16 bytes per granule of 64 KiB, in the order of the
  * disk: half of the SHA-256 of the granule as the point shows it, 16 bytes 0xff for zeros. 16 zero bytes, which are holes of
- * the file mostly, say that the point did not change that granule. A missing file is made by early-hashing.ts, or by the next
+ * the file mostly, mean that the point did not change that granule. A missing file is made by early-hashing.ts, or by the next
  * verification.
  */
 import { randomUUID } from "node:crypto";
@@ -24,12 +24,12 @@ const OF_ZEROS = Buffer.alloc(HASH_BYTES, 0xff);
 const READ_BYTES = 64 * 1024;
 const HOLE = Buffer.alloc(4096);
 
-/** The files of a point, one a disk, in the order of its disks. */
+/** The files of a point, one per disk, in the order of its disks. */
 export function listChecksumFiles(directory: string, { number, disks }: PointManifest): readonly string[] {
   return disks.map(({ layer }) => checksumFile(directory, parseLayerFile(layer)?.chain ?? 0, number));
 }
 
-/** Makes the folder, and removes what belongs to no point. */
+/** Creates the directory, and removes orphaned files. */
 export async function openChecksums(directory: string, points: readonly PointManifest[]): Promise<void> {
   const folder = join(directory, FOLDER);
   await mkdir(folder, { recursive: true, mode: 0o700 });
@@ -57,7 +57,7 @@ export async function writeChecksums(path: string, parts: AsyncIterable<GranuleH
   await rename(newPath, path);
 }
 
-/** What the file says, as {@link writeChecksums} was given it; the parts may be cut elsewhere. */
+/** Yields the hashes that were passed to {@link writeChecksums}, possibly split differently. */
 export async function* readChecksums(path: string): AsyncGenerator<GranuleHashes> {
   for await (const { at, slots } of readSlots(path)) {
     yield* decodeChecksums(at, slots);

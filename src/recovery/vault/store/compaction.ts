@@ -1,11 +1,11 @@
 /**
- * Merges the points that retention does not keep, in the background, and leaves alone those that are being read.
+ * Compaction: merges expired points in the background, except those that are being read.
  *
  * A reader's point needs all layers from its own down, so nothing up to it is merged meanwhile. For the same reason a
- * new reader cancels the merge under way, which may take hours; it resumes later.
+ * new reader cancels the merge in progress, which may take hours; it resumes later.
  *
- * The length of a chain is bounded in two ways: a long merge pauses for the merges of newer points, and new points wait when merges
- * fall behind all the same.
+ * The length of a chain is bounded in two ways: a long merge pauses for the merges of newer points, and new points wait
+ * if merges still fall behind.
  */
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { joinChecksums, removeChecksums } from "./checksums.ts";
@@ -32,7 +32,7 @@ export type HousekeepingParts = {
   readonly points: PointFiles;
   readonly room: FreeSpace;
   readonly retention: Retention;
-  /** Whether the point with this id stays, whatever retention says. */
+  /** True if the point with this id is exempt from retention. */
   readonly isNeeded: (id: string) => boolean;
   readonly isOverlayOpen: (path: string) => boolean;
   readonly log: Log;
@@ -45,16 +45,16 @@ export class Housekeeping {
   readonly #holds = new Map<number, number>();
   readonly #hashing: EarlyHashing;
   #running: Promise<void> | undefined;
-  /** The number of callers that wait for the merge under way to end. */
+  /** The number of callers that wait for the merge in progress to end. */
   #interrupts = 0;
   #isOver = false;
-  /** The merge under way leaves points up to this one as they are; 0 if that is not known. */
+  /** The merge in progress leaves points up to this one as they are; 0 if that is not known. */
   #untouchedNumber = 0;
   /** The newest point to which retention has been applied. */
   #retainedNumber: number;
   #wakePoint: (() => void) | undefined;
   #isYielding = false;
-  /** Why merges of this pass failed, by their base. One damaged layer must not stop all other merges. */
+  /** The merge errors of this pass, by their base. One damaged layer must not stop all other merges. */
   readonly #failures = new Map<string, unknown>();
 
   constructor(parts: HousekeepingParts) {
@@ -74,7 +74,7 @@ export class Housekeeping {
     });
   }
 
-  /** Starts merging in the background. What fails is tried again after the next point. */
+  /** Starts merging in the background. Failed merges are retried after the next point. */
   start(): void {
     this.run().catch((error: unknown) => {
       this.#parts.log.warn({ error }, "points were not merged");
@@ -92,7 +92,7 @@ export class Housekeeping {
     this.#running = this.#tidy(fullAtMs)
       .catch((error: unknown) => {
         if (this.#mayGoOn) {
-          throw error; // Else it was told to end.
+          throw error; // Otherwise it was cancelled.
         }
       })
       .finally(() => {
@@ -169,7 +169,7 @@ export class Housekeeping {
     const { points, retention } = this.#parts;
     const isFull = fullAtMs !== undefined;
     if (isFull) {
-      await this.#hashing.stop(); // It holds a point that may have to go now.
+      await this.#hashing.stop(); // It holds a point that may have to expire now.
     }
     await this.#forgetOverlays();
     this.#failures.clear();
@@ -198,7 +198,7 @@ export class Housekeeping {
       tooLarge.push(...(await this.#expire(row)));
     }
     if (tooLarge.length > 0) {
-      log.warn({ points: tooLarge }, "the volume has too little room to merge points that are not needed any more");
+      log.warn({ points: tooLarge }, "the volume has too little space to merge expired points");
     }
     if (this.#mayGoOn) {
       this.#retainedNumber = Math.max(this.#retainedNumber, newestNumber);
@@ -207,8 +207,8 @@ export class Housekeeping {
   }
 
   /**
-   * Merges a row of points into the next one. If there is no room for that, they are tried one by one, so that one large layer
-   * does not keep all others. Returns the points for which there is no room.
+   * Merges consecutive points into the next one. Without space for that, they are tried one by one, so that one large
+   * layer does not block all others. Returns the points for which there is no space.
    */
   async #expire(row: readonly number[]): Promise<readonly number[]> {
     const { points, directory, passStep } = this.#parts;
@@ -237,7 +237,7 @@ export class Housekeeping {
     return tooLarge;
   }
 
-  /** Whether there is room for each merge that follows when these points go. They are done one after the other. */
+  /** True if there is space for each merge that the expiry of these points causes. Merges run sequentially. */
   async #fitsWithout(going: readonly PointManifest[]): Promise<boolean> {
     const files = new Set(going.flatMap(({ disks }) => disks.map(({ layer }) => layer)));
     for (const plan of this.#plan((number) => going.some((point) => point.number === number))) {
@@ -342,14 +342,14 @@ export class Housekeeping {
     );
   }
 
-  /** Whether there is room for a merge, which copies what the merged layers hold before they are removed. */
+  /** True if there is space for a merge, which copies what the merged layers hold before they are removed. */
   async #fits(plan: LayerMerge): Promise<boolean> {
     const { layers, room } = this.#parts;
     const { mergeBytes } = await room.measure();
     return (await layers.storedBytes(plan.merged)) <= mergeBytes || (await layers.measureMerge(plan)) <= mergeBytes;
   }
 
-  /** The youngest point that somebody reads; 0: none. */
+  /** The newest point that is being read; 0 if none. */
   get #inUseNumber(): number {
     const withOverlays = this.#parts.points.all.filter(({ overlays }) => overlays.some(this.#parts.isOverlayOpen));
     return Math.max(0, ...this.#holds.keys(), ...withOverlays.map(({ number }) => number));

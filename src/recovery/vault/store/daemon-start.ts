@@ -1,8 +1,9 @@
 /**
- * Starts the storage daemon of a store, when no other vault has it open.
+ * Starts the storage daemon of a store, unless another vault has it open.
  *
- * The daemon's monitor takes one client at a time, which makes it the lock of the store. A monitor that greets belongs
- * to the daemon of a vault that was killed, and that daemon is ended. A silent one belongs to a live vault.
+ * The daemon's monitor accepts one client at a time, which makes it the lock of the store. A monitor that sends its
+ * greeting belongs to the daemon of a killed vault, and that daemon is terminated. A silent one belongs to a live
+ * vault.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -21,7 +22,7 @@ export const PATIENT = { timeoutMs: 0 } as const;
 
 export type StartedDaemon = {
   readonly process: ChildProcess;
-  /** The store's open folder. Sockets are reached through its descriptor, because their paths could be too long. */
+  /** The store's open directory. Sockets are reached through its descriptor, because their paths could be too long. */
   readonly folder: FileHandle;
   readonly qmp: QmpClient;
 };
@@ -54,7 +55,7 @@ export async function startDaemon(directory: string, keyFile: string | undefined
     const qmp = await connectWithRetry(path, { withinMs: START_TIMEOUT_MS, signal: ended.signal }).catch(
       (error: unknown) => {
         process.kill("SIGKILL");
-        throw new VaultStoreFailure("StoreBroken", `${PROGRAM} does not answer: ${said.trim()}`, error);
+        throw new VaultStoreFailure("StoreBroken", `${PROGRAM} does not respond: ${said.trim()}`, error);
       },
     );
     return { process, folder, qmp };
@@ -64,7 +65,6 @@ export async function startDaemon(directory: string, keyFile: string | undefined
   }
 }
 
-/** Ends the daemon that a killed vault has left. */
 async function endPredecessor(path: string): Promise<void> {
   const qmp = await QmpClient.connect(path).catch((error: unknown) => {
     // A daemon that was killed a moment ago may still accept the connection, and then drops it.
@@ -77,7 +77,7 @@ async function endPredecessor(path: string): Promise<void> {
     throw new VaultStoreFailure("StoreInUse", "another vault has this store open; stop that vault first", error);
   });
   if (qmp !== undefined) {
-    await qmp.execute("quit", {}, PATIENT).catch(() => undefined); // It may be gone before it answers.
+    await qmp.execute("quit", {}, PATIENT).catch(() => undefined); // It may exit before it responds.
     await qmp.closed;
   }
 }

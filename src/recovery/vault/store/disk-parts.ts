@@ -38,7 +38,7 @@ export function subtractParts(parts: readonly DiskPart[], others: readonly DiskP
   return rest;
 }
 
-/** What lies within `range`, after each part was widened to multiples of `unitBytes`. */
+/** The intersection with `range`, after each part was widened to multiples of `unitBytes`. */
 export function clipParts(parts: readonly DiskPart[], range: DiskPart, unitBytes = 1): readonly DiskPart[] {
   const clipped: DiskPart[] = [];
   for (const { offset, bytes } of parts) {

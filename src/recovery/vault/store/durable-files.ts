@@ -1,15 +1,15 @@
-/** Small files that are whole at any moment, also after a loss of power. */
+/** Atomic and durable writes of small files. */
 import { access, readdir, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { replaceFile, syncPath, TEMPORARY_SUFFIX } from "../../../platform/linux/atomic-file.ts";
 
-/** Resolves when the new text is there for good; until then the old one is. */
+/** Resolves when the new content is durable; until then the old content stays. */
 export async function writeDurably(path: string, text: string): Promise<void> {
   await replaceFile(path, text, { flush: true });
   await syncPath(dirname(path));
 }
 
-/** Removes files that all lie in one folder. They are gone for good when it resolves. */
+/** All files must be in one directory. */
 export async function removeDurably(paths: readonly string[]): Promise<void> {
   const [first] = paths;
   if (first === undefined) {
@@ -21,12 +21,12 @@ export async function removeDurably(paths: readonly string[]): Promise<void> {
   await syncPath(dirname(first));
 }
 
-/** The files of a folder, without those that are just being written. */
+/** The files of a directory, without temporary ones. */
 export async function listWholeFiles(directory: string): Promise<readonly string[]> {
   return (await readdir(directory)).filter((name) => !name.endsWith(TEMPORARY_SUFFIX)).sort();
 }
 
-/** Removes what writes that were broken off have left; nobody may write meanwhile. */
+/** Removes the leftovers of interrupted writes. No write may be in progress. */
 export async function removeBroken(directory: string): Promise<void> {
   const broken = (await readdir(directory)).filter((name) => name.endsWith(TEMPORARY_SUFFIX));
   await removeDurably(broken.map((name) => join(directory, name)));
@@ -39,7 +39,7 @@ export async function isFile(path: string): Promise<boolean> {
   );
 }
 
-/** For what may be gone: `readFile(path).catch(ignoreMissing)`. */
+/** Ignores ENOENT: `readFile(path).catch(ignoreMissing)`. */
 export function ignoreMissing(error: unknown): undefined {
   if ((error as NodeJS.ErrnoException).code !== "ENOENT") {
     throw error;

@@ -30,7 +30,7 @@ export class EarlyHashing {
     this.#parts = parts;
   }
 
-  /** Starts on the first of these points that lacks hashes, unless one is under way. No merge may run until it resolves. */
+  /** Starts on the first of these points that lacks hashes, unless one is in progress. No merge may run until it resolves. */
   async startNext(points: readonly PointManifest[]): Promise<void> {
     if (this.#running !== undefined) {
       return;
@@ -44,7 +44,7 @@ export class EarlyHashing {
     }
   }
 
-  /** Gives up the point under way, and resolves when it is no longer held. */
+  /** Aborts the point in progress, and resolves when it is no longer held. */
   async stop(): Promise<void> {
     const running = this.#running;
     running?.over.abort();

@@ -1,5 +1,5 @@
 /**
- * How much a store may still write to its volume, which others may fill as well.
+ * Free space accounting for a store's volume, which others may fill as well.
  *
  * New points and S3 copies leave two reserves free. Merges may use the first. The second, half as large, is only for VMs that are
  * started at the vault: a full vault must still be able to recover them.
@@ -72,7 +72,7 @@ const DAY_MS = 24 * 60 * 60_000;
 const HOUR_MS = 60 * 60_000;
 
 /**
- * Returns how many more bytes a guest's points take each day, from the store's size when each was kept. Returns null if
+ * Returns how many more bytes a guest's points take each day, from the store's size when each was committed. Returns null if
  * the points span less than an hour.
  */
 export function growthPerDay(

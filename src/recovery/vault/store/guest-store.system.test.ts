@@ -29,7 +29,7 @@ let store: GuestStore;
 let uptimeMs: number;
 let wallMs: number;
 let disks: Buffer[];
-/** What the disks held at each point. */
+/** The disk content at each point. */
 const kept = new Map<number, Buffer[]>();
 
 const optionsOf = (changes: Partial<StoreOptions> = {}): StoreOptions => ({
@@ -67,7 +67,7 @@ async function write(disk: number, offset: number, data: Buffer): Promise<void> 
   await store.write(disk, offset, data);
 }
 
-/** A minute later. */
+/** Commits a point a minute later. */
 async function keep(): Promise<number> {
   uptimeMs += MINUTE_MS;
   wallMs += MINUTE_MS;
@@ -101,9 +101,9 @@ const areEqual = (some: readonly Buffer[] | undefined, others: readonly Buffer[]
 
 const numbers = (): readonly number[] => store.points.map(({ number }) => number);
 
-/** Numbers of points that are not as they were when they were kept. */
+/** The numbers of the points whose content has changed since their commit. */
 async function listChanged(): Promise<number[]> {
-  await store.tidy(); // It does so by itself, at any time.
+  await store.tidy(); // Compaction may also run by itself at any time.
   const changed: number[] = [];
   for (const number of numbers()) {
     if (!areEqual(kept.get(number), await read(number))) {
@@ -155,13 +155,13 @@ async function onVolume(mebibytes: number, act: () => Promise<void>): Promise<vo
   }
 }
 
-/** Fills the volume with another file, but for so many bytes. */
+/** Fills the volume with another file, leaving `bytes` free. */
 async function leaveFree(bytes: number): Promise<void> {
   writeFileSync(join(folder, "other"), Buffer.alloc((await store.room()).freeBytes - bytes));
 }
 
 describe("a store", () => {
-  test("keeps what was written before a point, the last write of each place, and nothing later", async () => {
+  test("commits the last write to each range before a point, and nothing later", async () => {
     await openStore();
     const first = randomBytes(512 * 1024);
     await write(0, 0, first);
@@ -198,7 +198,7 @@ describe("a store", () => {
   test("drops what another courier has sent since the newest point, and nothing of the same one", async () => {
     await openStore();
     await write(0, 0, randomBytes(65536));
-    await store.begin(true); // No point yet: hashes will tell what is lacking.
+    await store.begin(true); // No point yet: hashes will identify the missing data.
     await keep();
     await write(1, 0, randomBytes(65536));
     await store.begin(false);
@@ -211,7 +211,7 @@ describe("a store", () => {
     expect(await listChanged()).toEqual([]);
   });
 
-  test("says the hashes of what it has now", async () => {
+  test("returns the hashes of its current content", async () => {
     await openStore();
     await write(1, 65536, randomBytes(65536));
     await write(1, MIB, Buffer.alloc(512, 1));
@@ -228,12 +228,12 @@ describe("a store", () => {
     expect([...hashes.subarray(0, 16), ...hashes.subarray(32, 16 * 16)].every((byte) => byte === 0)).toBe(true);
   });
 
-  test("[merge-wrong-clock] merges what retention does not keep, whatever a clock says, and leaves what somebody reads", async () => {
+  test("[merge-wrong-clock] merges expired points regardless of the clock, except those being read", async () => {
     await openStore({ retention: { ...optionsOf().retention, dailyMs: 10 * 24 * 60 * MINUTE_MS } });
     await keepMany(6);
     wallMs += 10 * YEAR_MS;
     await keepMany(2);
-    const reader = await store.openPoint(8); // The newest: older ones may go at any moment.
+    const reader = await store.openPoint(8); // The newest: older ones may expire at any moment.
     await keepMany(12);
     await store.tidy();
     expect(numbers()).toEqual(expect.arrayContaining([20, 8, 1]));
@@ -249,7 +249,7 @@ describe("a store", () => {
     expect(await listChanged()).toEqual([]);
   });
 
-  test("[point-held] gives files to boot from, and holds the point until they are gone", async () => {
+  test("[point-held] creates overlays to boot from, and holds the point until they are gone", async () => {
     await openStore();
     await keepMany(3);
     const files = await store.makeOverlays(2, join(directory, "test"));
@@ -268,7 +268,7 @@ describe("a store", () => {
     expect(numbers()).not.toContain(2);
   });
 
-  test("makes a point of what a guest wrote over an earlier one, and says where disks differ", async () => {
+  test("creates a point from a run's overlays, and lists the changed ranges", async () => {
     await openStore();
     await write(1, 0, randomBytes(65536));
     await keepMany(1);
@@ -276,7 +276,7 @@ describe("a store", () => {
     await write(0, MIB, randomBytes(65536));
     await write(1, 512, randomBytes(512));
     await keepMany(2);
-    await store.write(0, 2 * MIB, randomBytes(512)); // Of a point that never came.
+    await store.write(0, 2 * MIB, randomBytes(512)); // Part of a point that was never committed.
     const [root, data] = await store.makeOverlays(1, join(directory, "run"));
     const overlays = [root, data].flatMap((file) => file ?? []);
     const writes = ["-c", "write -P 7 3M 64k", "-c", "discard 0 64k"];
@@ -292,14 +292,14 @@ describe("a store", () => {
     expect(await listChanged()).toEqual([]);
     const reader = await store.openPoint(number);
     const changed = await reader.listChangedSince(1, ["no such point", store.points[1]?.id ?? ""]);
-    expect(changed).toEqual([{ offset: 0, bytes: 2048 }]); // As finely as layers are divided.
+    expect(changed).toEqual([{ offset: 0, bytes: 2048 }]); // The subcluster size of a layer.
     expect(
       (await reader.listChangedSince(0, [first?.id ?? ""]))?.reduce((sum, { bytes }) => sum + bytes, 0),
     ).toBeLessThan(MIB);
     expect(await reader.listChangedSince(0, ["no such point"])).toBeUndefined();
     expect(await reader.hashes(1, 1, 1)).toEqual(await store.hashes(1, 1, 1));
     await reader.close();
-    // A whole copy has just begun, so there is nothing below the new point.
+    // A full copy has just begun, so there is nothing below the new point.
     await store.setDisks(store.disks, true);
     expect(store.basePoint).toBeUndefined();
     const whole = await store.keepOverlays(
@@ -315,7 +315,7 @@ describe("a store", () => {
     expect(await refusalOf(others)).toEqual(textWith("StoreOptions", "root"));
   });
 
-  test("[vault-disk-changes] follows disks that are enlarged, added, removed or made anew", async () => {
+  test("[vault-disk-changes] follows disks that are enlarged, added, removed or recreated", async () => {
     await openStore();
     await write(0, 4 * MIB - 512, randomBytes(512));
     await keepMany(2);
@@ -392,7 +392,7 @@ describe("a store", () => {
     ]);
   });
 
-  test("does not take a disk that has grown for a damaged one", async () => {
+  test("does not mistake a disk that has grown for a damaged one", async () => {
     await openStore();
     await write(1, MIB, randomBytes(512));
     await keep();
@@ -410,7 +410,7 @@ describe("a store", () => {
     expect((await store.verify(() => undefined)).badPoints).toEqual([]);
   });
 
-  test("keeps its disks and points when it cannot have other disks", async () => {
+  test("keeps its disks and points when a disk change fails", async () => {
     await openStore();
     await keepMany(1);
     const root = { id: "root", bytes: 8 * MIB };
@@ -455,7 +455,7 @@ describe("a store", () => {
     expect(await listChanged()).toEqual([]);
   });
 
-  test("encrypts with a key file, which stock tools take as well", async () => {
+  test("encrypts with a key file, which stock tools also accept", async () => {
     const keyFile = join(directory, "key");
     writeFileSync(keyFile, randomBytes(48).toString("base64"));
     await openStore({ keyFile });
@@ -484,7 +484,7 @@ describe("a store", () => {
     expect(await refusalOf(GuestStore.open(folder, optionsOf({ keyFile })))).toMatch(/^StoreKey: .*32 characters/);
   }, 180_000);
 
-  test("refuses what it cannot do, and says what to do instead", async () => {
+  test("refuses invalid requests with a remedy", async () => {
     expect(await refusalOf(GuestStore.open(folder, optionsOf({ disks: undefined })))).toEqual(textWith());
     await openStore();
     await keep();
@@ -508,7 +508,7 @@ describe("a store", () => {
   });
 });
 
-test("[vault-volume-full] a full volume costs no point, and takes new ones as soon as it has room", async () => {
+test("[vault-volume-full] a full volume loses no point, and accepts new ones as soon as it has space", async () => {
   mkdirSync(folder);
   execFileSync("mount", ["-t", "tmpfs", "-o", "size=24m", "tmpfs", folder]);
   try {
@@ -560,7 +560,7 @@ test("opens after a loss of power that left an open layer with the size of the e
 describe("a nearly full volume", () => {
   const options = { reserveBytes: 0, retention: { ...optionsOf().retention, recentMax: 10 } };
 
-  /** Keeps a point with 3 MiB of new data, and two small ones. Then lets all expire, with one MiB of room. */
+  /** Commits a point with 3 MiB of new data, and two small ones. Then lets all expire, with one MiB free. */
   async function expireLargePoint(): Promise<void> {
     await write(0, MIB, randomBytes(3 * MIB));
     await keep();
@@ -592,7 +592,7 @@ describe("a nearly full volume", () => {
       expect(await listChanged()).toEqual([]);
     }));
 
-  test("refuses zeros, whose tables may take room, once only the reserves are free", () =>
+  test("refuses zeros, whose tables may take space, once only the reserves are free", () =>
     onVolume(128, async () => {
       await openStore({ reserveBytes: 126 * MIB, disks: [{ id: "root", bytes: 2 ** 40 }] });
       expect(await refusalOf(store.zero(0, 0, 2 ** 40))).toEqual(textWith("StoreFull", varying(/\d+/)));

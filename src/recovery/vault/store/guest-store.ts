@@ -1,18 +1,19 @@
 /**
- * The recovery points of one guest in a vault, and what is to become the next one.
+ * Store for the recovery points of one guest, and for the uncommitted data of the next one.
  *
- * How to use it:
- * - One open GuestStore a guest. It runs a qemu-storage-daemon of its own, so close it when nobody needs it; `readPoints` lists the
- *   points of a store that is not open.
- * - A courier that connects: `setDisks` with the disks of its hello (nothing happens where they are the same), then `begin`. Tell
- *   it `basePoint` as the newest point; without one it compares hashes.
- * - Writes are carried out in the order of the calls. The data must not change after the call. `write` and `zero` resolve when there
- *   is room for more, so a write that fails is told by a later call: at the latest by `keep`, which never keeps a point then.
- * - After a failure `begin` starts anew, except after StoreBroken: then close the store and open it again.
- * - A guest on overlays of an encrypted store is started in the folder `layers` of the store, with
+ * Usage:
+ * - Open one GuestStore per guest. It runs its own qemu-storage-daemon, so close it when idle; `readPoints` lists the
+ *   points of a closed store.
+ * - When a courier connects, call `setDisks` with the disks of its hello (a no-op if unchanged), then `begin`. Send it
+ *   `basePoint` as the newest point; without one it compares hashes.
+ * - Writes are applied in call order. The data must not change after the call. `write` and `zero` resolve when the
+ *   buffer has capacity, so a failed write is reported by a later call: at the latest by `keep`, which then commits
+ *   nothing.
+ * - After a failure `begin` starts over, except after StoreBroken: then close the store and reopen it.
+ * - A guest on overlays of an encrypted store is started in the store's `layers` directory, with
  *   `-object secret,id=twinrun-vault,file=KEY-FILE` and `encrypt.key-secret=twinrun-vault` for each overlay.
- * - `disk` is the place in `disks`; of a PointReader, in that point's own `disks`.
- * - Send {@link summaryOf} a point, not the point: the wire takes no unknown fields.
+ * - `disk` is the index in `disks`; for a PointReader, in that point's own `disks`.
+ * - Send {@link summaryOf} a point, not the point: the wire protocol rejects unknown fields.
  */
 import { type Log } from "../../../platform/telemetry/log.ts";
 import { openChecksums } from "./checksums.ts";
@@ -46,14 +47,14 @@ export type StoreOptions = {
   /** A file with a secret of 32 characters or more. An existing store accepts only the key that it was made with. */
   readonly keyFile?: string | undefined;
   /**
-   * The room that is left free for merging; new points are refused rather than use it. By default it is a twentieth of
+   * The space that is left free for merging; new points are refused rather than use it. By default it is a twentieth of
    * the volume, 2 GiB at most. Half as much again is left for starts.
    */
   readonly reserveBytes?: number | undefined;
   readonly time?: StoreTime | undefined;
-  /** Whether the point with this id stays, whatever retention says. */
+  /** True if the point with this id is exempt from retention. */
   readonly isNeeded?: ((id: string) => boolean) | undefined;
-  /** Whether QEMU has this overlay open, or is about to. Nothing below such a file is merged; any other holds only its point. */
+  /** True if QEMU has this overlay open, or is about to. Nothing below such a file is merged; any other holds only its point. */
   readonly isOverlayOpen?: ((path: string) => boolean) | undefined;
   /** Called when a reader finds damage. The read fails when this has resolved. */
   readonly onDamage?: ((damage: ChainDamage, store: GuestStore) => Promise<void>) | undefined;
@@ -64,12 +65,9 @@ export type StoreOptions = {
 export type StoreRoom = {
   /** The space for new points, without the reserves for merges and starts. */
   readonly freeBytes: number;
-  /** What this guest's points take. */
+  /** The size of this guest's points. */
   readonly usedBytes: number;
-  /**
-   * How much `usedBytes` grows each day; null while the store is too young to know. Add these up over the guests of one
-   * volume.
-   */
+  /** The daily growth of `usedBytes`; null without enough history. Add these up over the guests of one volume. */
   readonly growthBytesPerDay: number | null;
 };
 
@@ -83,7 +81,7 @@ export class GuestStore {
   #record: StoreRecord;
   readonly #housekeeping: Housekeeping;
   readonly #contents: StoreContents;
-  /** Why nothing more is taken until {@link begin}. */
+  /** The error with which writes are refused until {@link begin}. */
   #refusal: VaultStoreFailure | undefined;
   /** Bytes written since the sizes of the open layers were checked. */
   #unsizedBytes = 0;
@@ -116,8 +114,8 @@ export class GuestStore {
   }
 
   /**
-   * Opens what is there after any kill or loss of power, or makes it anew. Throws a {@link VaultStoreFailure} that names
-   * the remedy.
+   * Opens the store, recovering from any kill or power loss, or creates it. Throws a {@link VaultStoreFailure} that
+   * names the remedy.
    */
   static async open(directory: string, options: StoreOptions): Promise<GuestStore> {
     checkRetention(options.retention);
@@ -143,17 +141,17 @@ export class GuestStore {
     }
   }
 
-  /** The points of a store that need not be open, the youngest first. */
+  /** The points of a store that need not be open, the newest first. */
   static async readPoints(directory: string): Promise<readonly StoredPoint[]> {
     return (await readPointManifests(directory)).map(toKeptPoint).reverse();
   }
 
-  /** The points, the youngest first. */
+  /** The points, the newest first. */
   get points(): readonly StoredPoint[] {
     return this.#points.all.map(toKeptPoint).reverse();
   }
 
-  /** The point that new writes are laid over: the newest one. Undefined without one, or if a disk has begun empty since. */
+  /** The base of new writes: the newest point. Undefined without one, or if a disk has started a new chain since. */
   get basePoint(): StoredPoint | undefined {
     const newest = this.#points.all.at(-1);
     const chains = newest?.disks.map(({ layer }) => parseLayerFile(layer)?.chain) ?? [];
@@ -172,7 +170,7 @@ export class GuestStore {
   }
 
   /**
-   * Prepares for a courier that starts to send what the newest point lacks: failures of earlier writes are forgotten.
+   * Prepares for a courier that starts to send the changes since the newest point, and clears earlier write errors.
    * `isOther` means that another courier sent before, so what was written since that point is dropped. Without a point
    * it stays, because then both sides' hashes are compared.
    */
@@ -189,7 +187,7 @@ export class GuestStore {
     });
   }
 
-  /** Resolves when there is room for more. */
+  /** Resolves when the write buffer has capacity. */
   async write(disk: number, offset: number, data: Buffer): Promise<void> {
     const open = this.#openDisk(disk);
     open.write(offset, data);
@@ -204,7 +202,7 @@ export class GuestStore {
     await open.writes.room();
   }
 
-  /** Resolves when there is room for more. */
+  /** Resolves when the write buffer has capacity. */
   async zero(disk: number, offset: number, bytes: number): Promise<void> {
     const open = this.#openDisk(disk);
     checkRange(open, offset, bytes);
@@ -223,7 +221,7 @@ export class GuestStore {
     return open.hash(firstGranule, count).catch(rethrow);
   }
 
-  /** Makes a point and resolves when it is whole and durable. Writes requested meanwhile belong to the next point. */
+  /** Commits a point and resolves when it is durable. Writes requested meanwhile belong to the next point. */
   async keep(point: NewPoint): Promise<StoredPoint> {
     this.#throwRefusal();
     const hold = this.#layers.holdWrites();
@@ -250,15 +248,15 @@ export class GuestStore {
   }
 
   /**
-   * The record follows the layers, so it never names disks that cannot be had. After a failure or a kill in between, the next
-   * opening brings the layers back to the old record.
+   * The record is written after the layers, so it never names disks that could not be created. After a failure or a
+   * kill in between, reopening the store reverts the layers to the old record.
    */
   async #changeDisks(record: StoreRecord): Promise<void> {
     try {
       await this.#layers.setDisks(record.disks);
       await writeStoreRecord(this.#directory, record);
     } catch (error) {
-      const says = `the disks were not changed: ${String(error)}; look at the store's volume, then open the store again`;
+      const says = `the disks were not changed: ${String(error)}; check the store's volume, then open the store again`;
       this.#refusal = new VaultStoreFailure("StoreBroken", says, error);
       throw this.#refusal;
     }
@@ -277,13 +275,13 @@ export class GuestStore {
   }
 
   /**
-   * Makes overlay files to boot from, so the point stays as it is. Retention keeps it for as long as the files exist.
+   * Creates overlay files to boot from, so the point stays as it is. Retention keeps it for as long as the files exist.
    */
   makeOverlays(point: number, directory: string): Promise<readonly PointOverlay[]> {
     return createPointOverlays(this.#contents, point, directory);
   }
 
-  /** Makes new files over those of {@link makeOverlays}, for a guest that is to stop writing to the old ones. */
+  /** Creates files on top of those of {@link makeOverlays}, for a live snapshot. */
   async followOverlays(overlays: readonly DiskFile[]): Promise<readonly DiskFile[]> {
     const followers = overlays.map(({ id, path }) => ({ id, path: followerOf(path), below: path }));
     for (const { path, below } of followers) {
@@ -293,8 +291,8 @@ export class GuestStore {
   }
 
   /**
-   * Makes a point of what a guest has written over an earlier one, in files that nobody writes to any more. What a courier has sent
-   * since the newest point is dropped, and so are the changes of disks that it has announced.
+   * Creates a point from overlays that are no longer written to. Drops the data and the disk changes that a courier has
+   * sent since the newest point.
    */
   async keepOverlays(written: WrittenOverlays, point: Omit<NewPoint, "bytes">): Promise<StoredPoint> {
     const newest = this.#points.all.at(-1);
@@ -314,13 +312,13 @@ export class GuestStore {
     }
   }
 
-  /** Merges what retention does not keep; called by itself after keep(), beside writes. */
+  /** Merges expired points. Also runs automatically after each commit, concurrently with writes. */
   async tidy(): Promise<void> {
     await this.#housekeeping.run().catch(rethrow);
   }
 
   /**
-   * Merges all that has expired by now. Otherwise points age only when newer ones come, for which there may be no room.
+   * Merges all that has expired by now. Otherwise points age only when newer ones come, for which there may be no space.
    */
   async makeRoom(): Promise<void> {
     await this.#housekeeping.run(readRunTime(this.#time, this.#points.all.at(-1)).ranMs).catch(rethrow);
@@ -332,7 +330,7 @@ export class GuestStore {
     return { freeBytes: Math.max(0, freeBytes), usedBytes, growthBytesPerDay: growthPerDay(this.#points.all) };
   }
 
-  /** Reads everything, and says which points are bad. Nothing that is there now is merged meanwhile. */
+  /** Reads all points and reports the damaged ones. No existing point is merged meanwhile. */
   async verify(onProgress: (progress: VerifyProgress) => void): Promise<VerifyResult> {
     const newest = this.#points.all.at(-1);
     if (newest === undefined) {
@@ -349,7 +347,7 @@ export class GuestStore {
     }
   }
 
-  /** What was written since the newest point is still there when the store is opened again. */
+  /** Uncommitted writes are preserved for the next time the store is opened. */
   close(): Promise<void> {
     this.#closed ??= this.#close();
     return this.#closed;
@@ -388,8 +386,8 @@ export class GuestStore {
       overlays: [],
     };
     await this.#points.add(manifest).catch((error: unknown) => {
-      // Its layers are cut already: only opening the store anew makes them the next point's again.
-      const says = `point ${manifest.number} was not written: ${String(error)}; look at the store's volume`;
+      // Its layers are already sealed: only reopening the store assigns them to the next point again.
+      const says = `point ${manifest.number} was not written: ${String(error)}; check the store's volume`;
       throw new VaultStoreFailure("StoreBroken", says, error);
     });
     await this.#options.passStep?.("pointKept");
@@ -401,7 +399,7 @@ export class GuestStore {
     this.#throwRefusal();
     const open = this.#layers.disks[disk];
     if (open === undefined) {
-      throw new VaultStoreFailure("BadRange", `there is no disk ${disk}; the guest has ${this.#layers.disks.length}`);
+      throw new VaultStoreFailure("BadRange", `there is no disk ${disk}; the VM has ${this.#layers.disks.length}`);
     }
     return open;
   }
@@ -423,7 +421,7 @@ export class GuestStore {
     return done;
   }
 
-  /** Throws StoreFull when even merging makes no room. */
+  /** Throws StoreFull when even merging frees no space. */
   async #checkRoom(): Promise<void> {
     if ((await this.#room.measure()).freeBytes > 0) {
       return;
@@ -434,7 +432,7 @@ export class GuestStore {
       const locked = this.points.flatMap(({ lockedUntil }) => lockedUntil ?? []).sort()[0];
       this.#refusal = new VaultStoreFailure(
         "StoreFull",
-        `the volume of ${this.#directory} has no room but the ${reserveBytes} bytes reserved for merges and starts, and what is kept is ` +
+        `the volume of ${this.#directory} has no space except the ${reserveBytes} bytes reserved for merges and starts, and the stored points are ` +
           `${locked === undefined ? "needed" : `locked, the first point until ${locked}`}; enlarge the volume, or keep points for a shorter time`,
       );
       throw this.#refusal;

@@ -44,7 +44,7 @@ describe("after a kill the layers are found as", () => {
     });
   });
 
-  test("they were before a cut that kept no point", () => {
+  test("they were before a snapshot that committed no point", () => {
     const layers = layersOf("1:1", "1:2<1", "1:3<2");
     expect(chainsOf({ layers, points: pointsOf(["1:1"]), currentChains: [1] })).toEqual({
       chains: [{ chain: 1, sealed: [file("1:1")], open: file("1:2") }],
@@ -53,7 +53,7 @@ describe("after a kill the layers are found as", () => {
     });
   });
 
-  test("a merge had them, whether or not it came to its end", () => {
+  test("a merge left them, whether or not it completed", () => {
     const points = pointsOf(["1:1"], ["1:4"], ["1:5"]);
     const unfinished = layersOf("1:1", "1:2<1", "1:3<2", "1:4<3", "1:5<4", "1:6<5");
     expect(chainsOf({ layers: unfinished, points, currentChains: [1] })).toMatchObject({
@@ -83,7 +83,7 @@ describe("after a kill the layers are found as", () => {
     });
   });
 
-  test("a layer that is missing is named, with what to do", () => {
+  test("a missing layer is reported with a remedy", () => {
     const layers = layersOf("1:2<1", "1:3<2");
     expect(() => arrangeLayers({ layers, points: pointsOf(["1:2"]), currentChains: [1] })).toThrow(
       failureWith("StoreUnreadable", "layers/0001-0000000001.qcow2"),
@@ -99,7 +99,7 @@ describe("layers that no point needs", () => {
       { needed: new Set(needed.map(file)), floor: floor === undefined ? undefined : file(floor) },
     );
 
-  test("go into the next point, which is not the newest", () => {
+  test("are merged into the next point, which is not the newest", () => {
     expect(planned(["1:1", "1:4", "1:5"])).toEqual({
       tag: "merge",
       base: file("1:2"),
@@ -112,7 +112,7 @@ describe("layers that no point needs", () => {
     expect(planned(["1:1", "1:2", "1:3", "1:4", "1:5"])).toBeUndefined();
   });
 
-  test("stay below what somebody reads", () => {
+  test("stay below a layer that is being read", () => {
     expect(planned(["1:3", "1:5"], "1:3")).toBeUndefined();
     expect(planned(["1:2", "1:4", "1:5"], "1:2")).toMatchObject({ base: file("1:3"), top: file("1:4") });
   });

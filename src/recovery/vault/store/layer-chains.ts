@@ -1,12 +1,12 @@
 /**
- * Which layers belong to which disk, found out from the files alone: after any kill or loss of power the same points are there.
+ * Reconstruction of the layer chains from the files alone, so that all points survive any kill or power loss.
  *
- * A chain is one disk's row of layers, from the oldest to the open one, which is written to. Each layer names the one below it.
- * The open one is the layer above that of the newest point; what a cut that was broken off has put above it is thrown away, for
- * its point was never kept.
+ * A chain is one disk's sequence of layers, from the oldest to the open one, which is written to. Each layer names its
+ * backing file. The open layer is the one above that of the newest point; anything that an interrupted snapshot has put
+ * above it is discarded, because its point was never committed.
  *
- * A merge that was killed at its end has given the layers above it their new backing file, while the manifest still names the
- * old layer. Then the point is in the first layer below that one that is still in the row.
+ * A merge that was killed at its end has given the layers above it their new backing file, while the manifest still
+ * names the old layer. Then the point is in the first layer below that one that is still in the chain.
  */
 import { parseLayerFile } from "./layer-file.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
@@ -20,7 +20,7 @@ export type LayerChain = {
 };
 
 export type FoundFiles = {
-  /** What each layer names as its backing file. */
+  /** The backing file of each layer. */
   readonly layers: ReadonlyMap<string, string | null>;
   /** The layers of each point, the oldest point first. */
   readonly points: readonly (readonly string[])[];
@@ -30,7 +30,7 @@ export type FoundFiles = {
 
 export type ArrangedLayers = {
   readonly chains: readonly LayerChain[];
-  /** Where the content of a layer that a manifest names is by now. */
+  /** For each merged layer that a manifest still names, the layer that now has its content. */
   readonly moved: ReadonlyMap<string, string>;
   readonly garbage: readonly string[];
 };
@@ -91,7 +91,7 @@ export type LayerDrop = { readonly tag: "drop"; readonly files: readonly string[
 /**
  * Plans the next step for layers that are not the own layer of any point. Returns undefined if there is none for now.
  *
- * `floor` is the youngest layer that is being read. It and the layers below it are left as they are.
+ * `floor` is the newest layer that is being read. It and the layers below it are left as they are.
  */
 export function planMerge(
   { sealed, open }: LayerChain,
@@ -117,6 +117,6 @@ export function planMerge(
 function damaged(file: string, problem: string): VaultStoreFailure {
   return new VaultStoreFailure(
     "StoreUnreadable",
-    `layers/${file} ${problem}, and points need it; put it back from a copy of the store, or move the store's folder away: the next courier sends a whole copy into a new one`,
+    `layers/${file} ${problem}, and points need it; restore it from a backup of the store, or move the store's directory away: the DR sender then sends a full copy into a new one`,
   );
 }

@@ -15,7 +15,7 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-/** Makes a layer with a qemu-img that fails `failuresCount` times with `words` and is the real one after that. */
+/** Creates a layer with a qemu-img that fails `failuresCount` times with `words` and is the real one after that. */
 function makeLayer(words: string, failuresCount: number): { readonly said: string; readonly callsCount: number } {
   const searchPath = process.env["PATH"] ?? "";
   const calls = join(directory, "calls");
@@ -36,12 +36,12 @@ exec qemu-img "$@"
   return { said: stderr, callsCount: readFileSync(calls).length };
 }
 
-test("a layer is made though qemu-img could not measure the processor at first", async () => {
+test("a layer is created although qemu-img's CPU benchmark fails at first", async () => {
   expect(makeLayer(timingFailure, 3).callsCount).toBe(4);
   expect(await readLayerHeader(join(directory, "layer.qcow2"))).toEqual({ bytes: 2 ** 20, backing: null });
 });
 
-test("a qemu-img that can never measure the processor is given up, with its words", () => {
+test("a CPU benchmark that always fails is reported with qemu-img's message", () => {
   expect(makeLayer(timingFailure, 1000)).toEqual({ said: expect.stringContaining(timingFailure), callsCount: 30 });
 });
 

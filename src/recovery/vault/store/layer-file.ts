@@ -3,11 +3,11 @@
  *
  * A new layer is a sparse copy of an empty one, with its own size and backing file written into the header
  * (https://www.qemu.org/docs/master/interop/qcow2.html). That takes a millisecond where `qemu-img create` takes fifty, and an
- * encrypted one would take seconds, because LUKS measures the processor first. So the layers of a store share a LUKS master
+ * encrypted one would take seconds, because LUKS benchmarks the CPU first. So the layers of a store share a LUKS master
  * key until the empty one is replaced.
  *
  * All names of a chain are of one length. A merge that gives a layer another backing file changes a few digits within one sector,
- * which a loss of power leaves as they were or as they are to be.
+ * which is atomic even in a power loss.
  */
 import { execFile } from "node:child_process";
 import { open, readFile, rename } from "node:fs/promises";
@@ -34,8 +34,8 @@ export const EMPTY_FILE = "empty.qcow2";
 /** The smallest size of the empty layer. Its table of clusters takes 64 KiB to cover disks of this size. */
 const EMPTY_BYTES_MIN = 2 ** 41;
 /**
- * For an encrypted image qemu-img measures how fast keys are derived. Before QEMU 9.2.1 it gives up with these words if its first
- * sample was over before the kernel counted any processor time, which happens by chance on a fast processor.
+ * For an encrypted image qemu-img benchmarks key derivation. Before QEMU 9.2.1 it fails with this message if its first
+ * sample ended before the kernel counted any CPU time, which happens by chance on a fast CPU.
  */
 const TIMING_FAILURE = "Unable to get accurate CPU usage";
 const TIMING_TRIES = 30;
@@ -43,7 +43,7 @@ const TIMING_TRIES = 30;
 export const layerFile = (chain: number, number: number): string =>
   `${String(chain).padStart(4, "0")}-${String(number).padStart(10, "0")}.qcow2`;
 
-/** Undefined for a file that is no layer. */
+/** Undefined for a file that is not a layer. */
 export function parseLayerFile(file: string): { readonly chain: number; readonly number: number } | undefined {
   const found = LAYER_NAME.exec(file);
   return found?.[0] === file ? { chain: Number(found[1]), number: Number(found[2]) } : undefined;
@@ -60,7 +60,7 @@ export function nameBacking(file: string, isEncrypted: boolean): string {
     : file;
 }
 
-/** What QEMU's programs have to be told to know the key; their options are cut at commas. */
+/** The arguments that pass the key to QEMU's tools. Commas are escaped. */
 export const listKeyOptions = (keyFile: string | undefined): readonly string[] =>
   keyFile === undefined ? [] : ["--object", `secret,id=${KEY_ID},file=${keyFile.replaceAll(",", ",,")}`];
 
@@ -123,7 +123,7 @@ export type EmptyLayer = {
   readonly backing: string | null;
 };
 
-/** Makes new layers of one store. */
+/** Creates new layers of one store. */
 export class LayerMaker {
   readonly #directory: string;
   readonly #keyFile: string | undefined;
@@ -135,7 +135,7 @@ export class LayerMaker {
     this.#keyFile = keyFile;
   }
 
-  /** Makes an empty layer at `path`, overwriting any file that is there. */
+  /** Creates an empty layer at `path`, overwriting any file that is there. */
   async make(path: string, { bytes, backing }: EmptyLayer): Promise<void> {
     await this.#provideEmpty(bytes);
     const empty = (this.#empty ??= await readSparse(join(this.#directory, EMPTY_FILE)));
@@ -146,7 +146,7 @@ export class LayerMaker {
     const file = await open(path, "w+", 0o644);
     try {
       await file.truncate(empty.bytes);
-      // The header comes last, so that a file that was only begun is not taken for a layer.
+      // The header comes last, so that an incomplete file is not mistaken for a layer.
       for (const { offset, data } of empty.runs.toReversed()) {
         for (let done = 0; done < data.length;) {
           done += (await file.write(data, done, data.length - done, offset + done)).bytesWritten;
@@ -176,11 +176,11 @@ export class LayerMaker {
     }
     const emptyBytes = Math.max(EMPTY_BYTES_MIN, 2 ** Math.ceil(Math.log2(bytes)));
     const isEncrypted = this.#keyFile !== undefined;
-    // The key is no password that somebody could guess, so it needs no slow derivation.
+    // The key is not a guessable password, so it needs no slow derivation.
     const encryption = isEncrypted ? `,encrypt.format=luks,encrypt.key-secret=${KEY_ID},encrypt.iter-time=10` : "";
     const backing = ["-u", "-F", "qcow2", "-b", nameBacking(layerFile(0, 0), isEncrypted)];
     const options = ["-o", `extended_l2=on${encryption}`];
-    await runLayerTool("made no empty layer", [
+    await runLayerTool("could not create an empty layer", [
       "create",
       "-q",
       "-f",
@@ -199,7 +199,7 @@ export class LayerMaker {
   }
 }
 
-/** `failed` is what the error says that qemu-img did, such as "made no empty layer". */
+/** `failed` follows "qemu-img" in the error message, such as "could not create an empty layer". */
 export async function runLayerTool(failed: string, args: readonly string[], triesLeft = TIMING_TRIES): Promise<void> {
   try {
     await promisify(execFile)("qemu-img", args);
@@ -209,7 +209,7 @@ export async function runLayerTool(failed: string, args: readonly string[], trie
       return;
     }
     const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
-    const remedy = isMissing ? "install it (Debian: qemu-utils)" : "look at the volume's room and rights";
+    const remedy = isMissing ? "install it (Debian: qemu-utils)" : "check the volume's free space and permissions";
     throw new VaultStoreFailure("StoreBroken", `qemu-img ${failed}: ${String(error)}; ${remedy}`, error);
   }
 }

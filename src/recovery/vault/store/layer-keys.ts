@@ -21,7 +21,7 @@ const LUKS_EXTENSION = 0x0537be77;
 export class LayerKeys {
   readonly #keys: KeyChange;
   readonly #scratch: string;
-  /** By a header's first block. Undefined for one that has the new key. */
+  /** Keyed by a header's first block. Undefined for one that has the new key. */
   readonly #headers = new Map<string, Promise<Headers | undefined>>();
 
   constructor(keys: KeyChange, scratchPath: string) {
@@ -66,7 +66,7 @@ export class LayerKeys {
     const secrets = [...listKeyOptions(newKey), "--object", `secret,id=old,file=${oldKey.replaceAll(",", ",,")}`];
     const run = async (key: string, ...args: readonly string[]): Promise<Buffer> => {
       const image = { driver: "luks", "key-secret": key, file: { driver: "file", filename: this.#scratch } };
-      await runLayerTool("changed no key", [...args, ...secrets, `json:${JSON.stringify(image)}`]);
+      await runLayerTool("changed no key", [...args, ...secrets, "could not change the key"]);
       return (await readFile(this.#scratch)).subarray(0, header.length);
     };
     if ((await run(KEY_ID, "map", "--output=json").catch(() => undefined)) !== undefined) {

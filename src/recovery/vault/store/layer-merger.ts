@@ -17,7 +17,7 @@ import { type StorageDaemon } from "./storage-daemon.ts";
 
 export type MergeControl = {
   readonly room: FreeSpace;
-  /** Called between pieces of the copy. It cancels the merge by throwing. */
+  /** Called between chunks of the copy. It cancels the merge by throwing. */
   readonly onProgress: () => Promise<void>;
 };
 export type MergerParts = {
@@ -33,14 +33,14 @@ const BYTES_PER_PART = 2 * TABLE_SLICE_BYTES;
 
 export class LayerMerger {
   readonly #parts: MergerParts;
-  /** Where a cancelled merge resumes. Frequent readers would otherwise keep a large one from ever ending. */
+  /** The resume offset of a cancelled merge. Frequent readers would otherwise keep a large one from ever ending. */
   readonly #resumeAt = new Map<string, { readonly merged: string; readonly offset: number }>();
 
   constructor(parts: MergerParts) {
     this.#parts = parts;
   }
 
-  /** How much space the merge takes before it frees any. What overwrites data of the base takes none. */
+  /** The space that the merge needs before it frees any. Overwriting data of the base needs none. */
   async measure(plan: LayerMerge): Promise<number> {
     const source = new ChainMap(this.#parts.tables, () => plan.merged);
     let bytes = 0;

@@ -5,7 +5,7 @@ import { type ArrangedLayers, arrangeLayers } from "./layer-chains.ts";
 import { parseLayerFile, readLayerHeader } from "./layer-file.ts";
 import { type CurrentDisk, type PointManifest } from "./point-manifest.ts";
 
-/** Works out which layers in the folder belong to which disk, without changing anything. */
+/** Works out which layers in the directory belong to which disk, without changing anything. */
 export async function findLayers(
   directory: string,
   disks: readonly CurrentDisk[],

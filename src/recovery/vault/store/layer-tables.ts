@@ -1,6 +1,6 @@
 /**
  * Reads from a layer's qcow2 tables which parts of the disk it holds (https://www.qemu.org/docs/master/interop/qcow2.html). The
- * tables are never encrypted. QEMU can answer the same question, but only by walking the whole disk through every layer.
+ * tables are never encrypted. QEMU can report the same, but only by walking the whole disk through every layer.
  */
 import { type FileHandle, open } from "node:fs/promises";
 import { type DiskPart } from "./disk-parts.ts";
@@ -117,7 +117,7 @@ function append(parts: GrowingPart[], offset: number, bytes: number): void {
   }
 }
 
-/** What lies past the end of the file reads as zeros, as it does for QEMU. */
+/** Anything past the end of the file reads as zeros, as it does for QEMU. */
 async function readAt(file: FileHandle, position: number, bytes: number): Promise<DataView> {
   const view = new DataView(new ArrayBuffer(bytes));
   for (let filled = 0; filled < bytes;) {

@@ -12,9 +12,9 @@ export const HASHED_BYTES = 64 * 1024;
 const READ_BYTES = 4 * 1024 * 1024;
 const ZERO_GRANULE = Buffer.alloc(HASHED_BYTES);
 const ZERO_HASH = Buffer.alloc(HASH_BYTES);
-/** What a request without data takes of the memory that writes may hold. */
+/** The buffer size that is counted for a request without data. */
 const REQUEST_BYTES = 512;
-/** A layer notes zeros in its tables, with 16 bytes for 64 KiB. */
+/** A layer records zeros in its tables, with 16 bytes for 64 KiB. */
 const ZEROS_PER_TABLE_BYTE = 4096;
 const ZEROS_AT_A_TIME = 2 ** 32;
 /** QEMU syncs for each changed slice that its table cache evicts. One flush when half of the cache has changed replaces them all. */
@@ -46,7 +46,7 @@ export class OpenDisk {
 
   zero(offset: number, bytes: number): void {
     checkRange(this, offset, bytes);
-    // Their tables count as well, so that zeros get no further ahead of the check for room than data does.
+    // Their tables count as well, so that zeros get no further ahead of the free space check than data does.
     const bufferedBytes = REQUEST_BYTES + Math.floor(bytes / ZEROS_PER_TABLE_BYTE);
     this.writes.add({ offset, bytes, bufferedBytes, run: () => this.#zero({ offset, bytes }) });
   }
@@ -105,7 +105,7 @@ export class OpenDisk {
     await this.#noteChanged(part);
   }
 
-  /** Records zeros only over data, so a trim of free space stores nothing. QEMU frees only clusters that are zeroed whole. */
+  /** Records zeros only over data, so a trim of free space stores nothing. QEMU frees only clusters that are fully zeroed. */
   async #zero(range: DiskPart): Promise<void> {
     for (const part of clipParts(await this.client.map.listData(range), range, CLUSTER_BYTES)) {
       await this.client.zero(part.offset, part.bytes);
@@ -165,7 +165,7 @@ export function checkRange(disk: { readonly id: string; readonly bytes: number }
     const range = `${bytes} bytes at ${offset}`;
     throw new VaultStoreFailure(
       "BadRange",
-      `disk ${disk.id} has ${disk.bytes} bytes, and no whole sectors that are ${range}; ask for a part of it in multiples of ${SECTOR_BYTES}`,
+      `invalid range of ${range} for disk ${disk.id}, which has ${disk.bytes} bytes; request a range within it, in multiples of ${SECTOR_BYTES}`,
     );
   }
 }

@@ -1,18 +1,18 @@
 /**
- * Lets writes to one disk run beside one another, but none beside an earlier one to the same place: what was asked for last wins.
+ * Write queue of one disk. Writes run concurrently, but overlapping ones run in order, so the last one wins.
  *
- * After a write that failed the later ones are dropped, until `forget`.
+ * After a failed write the later ones are dropped, until `forget`.
  */
 import { type DiskPart } from "./disk-parts.ts";
 
 export type OrderedWrite = DiskPart & {
-  /** How much memory it holds until it is done. */
+  /** The memory that it holds until it is done. */
   readonly bufferedBytes: number;
   readonly run: () => Promise<void>;
 };
 type Barrier = { readonly reached: () => void };
 
-/** How many writes run at once, which is as many as QEMU carries out at a time. */
+/** Matches the number of requests that QEMU executes at a time. */
 const AT_A_TIME = 16;
 const BUFFERED_BYTES_MAX = 16 * 1024 * 1024;
 
@@ -35,7 +35,6 @@ export class OrderedWrites {
     }
   }
 
-  /** Resolves when there is room for more. */
   async room(): Promise<void> {
     while (this.#bufferedBytes > BUFFERED_BYTES_MAX) {
       await new Promise<void>((resolve) => {

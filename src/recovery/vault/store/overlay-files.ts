@@ -14,7 +14,7 @@ export type PointOverlay = {
 };
 
 export type DiskFile = Pick<PointOverlay, "id" | "path">;
-/** What a guest has written over the point `base`: a file of each disk, and files over those, the lowest first. */
+/** A guest's writes on top of the point `base`: sets of one overlay per disk, the lowest first. */
 export type WrittenOverlays = {
   readonly base: number;
   readonly files: readonly (readonly DiskFile[])[];
@@ -32,7 +32,7 @@ const DATA_FILE_FEATURE = 1 << 2;
 /** The header and the name of the backing file are in the first cluster. */
 const CLUSTER_BYTES = 65_536;
 
-/** The file to which a guest writes after its overlay was cut. */
+/** The file to which a guest writes after a live snapshot of its overlay. */
 export const followerOf = (overlay: string): string => overlay.replace(/[.]qcow2$/, "+.qcow2");
 
 /** Makes the overlays of a point name its present layers. It can be repeated after an interruption. */

@@ -1,4 +1,4 @@
-/** The manifests of a store's points, on disk and in memory alike. Changes are carried out one after the other. */
+/** The manifests of a store's points, on disk and cached in memory. Changes are serialized. */
 import { mkdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { ignoreMissing, listWholeFiles, removeBroken, removeDurably, writeDurably } from "./durable-files.ts";

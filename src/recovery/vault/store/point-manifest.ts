@@ -1,20 +1,20 @@
 /**
- * What a store writes of itself, in version 1 of its format:
+ * On-disk layout of a store, format version 1:
  *
- *   store.json               {@link StoreRecord}: whose it is, and the disks that are written to now
- *   points/NNNNNNNNNN.json   {@link PointManifest}: a point is whole when, and only when, this file is there
- *   layers/CCCC-NNNNNNNNNN.qcow2   what changed of a disk up to a point, over the layer that is its backing file
+ *   store.json               {@link StoreRecord}: its guest, and the disks that are written to now
+ *   points/NNNNNNNNNN.json   {@link PointManifest}: a point is committed if and only if this file exists
+ *   layers/CCCC-NNNNNNNNNN.qcow2   a disk's changes up to a point, over the layer that is its backing file
  *   checksums/CCCC-NNNNNNNNNN      see checksums.ts
- *   empty.qcow2              what a new layer is a copy of; see layer-file.ts
+ *   empty.qcow2              the template for new layers; see layer-file.ts
  *   daemon.sock, nbd.sock    of the storage daemon, while the store is open
  *
  * CCCC counts the disks that the guest ever had, in four digits or more. A point is read through its layer and all those below.
- * Stock tools open it as well, also while the store is open (-U). `layer` stands in the point's manifest:
+ * Stock tools open it as well, also while the store is open (-U). `layer` is in the point's manifest:
  *
  *   qemu-img convert -U -O raw layers/LAYER disk.raw
  *   qemu-nbd --read-only -f qcow2 layers/LAYER
  *
- * and of an encrypted store in the folder `layers`:
+ * and for an encrypted store, in the directory `layers`:
  *
  *   qemu-img convert -U -O raw --object secret,id=twinrun-vault,file=KEY-FILE \
  *     --image-opts driver=qcow2,encrypt.key-secret=twinrun-vault,file.filename=LAYER disk.raw
@@ -73,18 +73,18 @@ const aManifest = anObject({
   group: optional(aPointGroup),
   bytes: aNumber,
   disks: aList(anObject({ id: aName, bytes: aNumber, layer: aName }), STORED_DISKS_MAX),
-  /** The size of the whole store when this point was kept. */
+  /** The size of the whole store when this point was committed. */
   storedBytes: aNumber,
   ranMs: aNumber,
   /**
-   * With `uptimeMs`, the time at which the point was kept, by the clock that `ranMs` is counted with; see run-time.ts.
+   * With `uptimeMs`, the time at which the point was committed, by the clock that `ranMs` is counted with; see run-time.ts.
    */
   bootId: aName,
   uptimeMs: aNumber,
   tier: aPointTier,
   lockedForMs: aNumber,
   test: optional(aPointTest),
-  /** Files over this point that somebody runs a guest on. */
+  /** The overlays of runs and tests on this point. */
   overlays: aList(aLongText, OVERLAYS_MAX),
 });
 
@@ -113,7 +113,7 @@ export function toKeptPoint(manifest: PointManifest): StoredPoint {
   };
 }
 
-/** The same point after a merge has put what some of its layers held into others. */
+/** Updates the point's layer names after a merge. */
 export function moveLayers(point: PointManifest, moved: ReadonlyMap<string, string>): PointManifest {
   return { ...point, disks: point.disks.map((disk) => ({ ...disk, layer: moved.get(disk.layer) ?? disk.layer })) };
 }
@@ -127,11 +127,11 @@ function parseFile<Content>(parse: Parse<Content>, bytes: Uint8Array, path: stri
       return parse(content, "file");
     }
   } catch (error) {
-    const remedy = "put it back from a copy of the store, or remove it if its point may go";
+    const remedy = "restore it from a backup of the store, or remove it if its point is not needed";
     throw new VaultStoreFailure("StoreUnreadable", `${path} is damaged; ${remedy}`, error);
   }
   throw new VaultStoreFailure(
     "StoreUnreadable",
-    `${path} is of version ${JSON.stringify(version)}, and this vault knows version ${FORMAT_VERSION}; run the version of Twinrun that wrote it, or a newer one`,
+    `${path} has version ${JSON.stringify(version)}, but this vault supports version ${FORMAT_VERSION}; run the version of Twinrun that wrote it, or a newer one`,
   );
 }

@@ -33,7 +33,7 @@ export async function createPointOverlays(
     for (const [index, disk] of store.points.find(point).disks.entries()) {
       const path = resolve(directory, `disk-${index}.qcow2`);
       if (await isFile(path)) {
-        throw new VaultStoreFailure("StoreOptions", `${path} is there already; remove it, or name another folder`);
+        throw new VaultStoreFailure("StoreOptions", `${path} already exists; remove it, or choose another directory`);
       }
       await store.layers.makeOverlay(path, disk);
       overlays.push({ id: disk.id, path, format: "qcow2" });
@@ -52,7 +52,7 @@ function findOverlays(store: StoreContents, { id }: OpenDisk, { base, files, kep
   const below = store.points.find(base).disks.find((disk) => disk.id === id);
   const paths = files.flatMap((disks) => disks.find((disk) => disk.id === id)?.path ?? []);
   if (below === undefined || paths.length < files.length) {
-    const says = `the run has no file for disk ${id}; restore its folder from a backup`;
+    const says = `the run has no file for disk ${id}; restore its directory from a backup`;
     throw new VaultStoreFailure("StoreOptions", says);
   }
   const newest = store.points.all.at(-1);

@@ -26,8 +26,8 @@ export type PointReader = {
   /** Lists, in order, the parts that may differ from the point `since`, or from an empty disk if that is null. */
   listChanged(disk: number, part: DiskPart, since: number | null): Promise<readonly DiskPart[]>;
   /**
-   * Lists the changed parts of the whole disk since the newest of these points that is still kept. Points are given by
-   * id or number. Resolves with undefined if none of them is kept.
+   * Lists the changed parts of the whole disk since the newest of these points that still exists. Points are given by
+   * id or number. Resolves with undefined if none of them exists.
    */
   listChangedSince(disk: number, points: readonly string[]): Promise<readonly DiskPart[] | undefined>;
   close(): Promise<void>;
@@ -105,7 +105,7 @@ export async function openPointReader(
       const { disk, source } = find(index);
       checkRange(disk, offset, bytes);
       if (bytes > NBD_REQUEST_BYTES_MAX) {
-        throw new VaultStoreFailure("BadRange", `${bytes} bytes at a time; ask for ${NBD_REQUEST_BYTES_MAX} at most`);
+        throw new VaultStoreFailure("BadRange", `${bytes} bytes at a time; request ${NBD_REQUEST_BYTES_MAX} at most`);
       }
       return source.read(offset, bytes).catch(rethrow);
     },

@@ -18,7 +18,7 @@ test.each([
   expect(steps).toEqual(names.flatMap((name) => [`${name} begins`, `${name} ends`]));
 });
 
-test("a request or a change that fails tells its own caller, and holds nobody up", async () => {
+test("a failed request or change rejects only its own caller, and blocks no other", async () => {
   const gate = new RequestGate();
   const outcomes = await Promise.allSettled([
     gate.pass(() => Promise.reject(new Error("no write"))),

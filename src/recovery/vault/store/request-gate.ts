@@ -1,4 +1,4 @@
-/** Keeps requests away from a storage daemon while it rearranges its layers. */
+/** Readers-writer lock that blocks requests to a storage daemon while it rearranges its layers. */
 export class RequestGate {
   readonly #running = new Set<Promise<unknown>>();
   #reopened: Promise<unknown> | undefined;
@@ -17,7 +17,7 @@ export class RequestGate {
     }
   }
 
-  /** Runs `change` when no request and no other change is under way, and lets none begin before its end. */
+  /** Runs `change` when no request and no other change is in progress, and lets none begin before its end. */
   async whileClosed(change: () => Promise<unknown>): Promise<void> {
     while (this.#reopened !== undefined) {
       await this.#reopened;

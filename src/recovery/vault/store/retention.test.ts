@@ -18,7 +18,7 @@ type Life = {
   readonly retention?: Partial<Retention>;
 };
 
-/** Keeps a point every so often; what is there at the end, and the most there ever were after a merge. */
+/** Commits points at an interval. Returns the final points, and the peak count after a merge. */
 function live({ everyMs, forMs, isFrozenHourly = false, retention: changes }: Life): {
   points: AgedPoint[];
   pointsMax: number;
@@ -42,12 +42,12 @@ function live({ everyMs, forMs, isFrozenHourly = false, retention: changes }: Li
       points = points.filter((point) => !gone.has(point.number));
     }
     pointsMax = Math.max(pointsMax, points.length);
-    ranMs += everyMs + (number % 7) * (everyMs / 100); // No courier is punctual.
+    ranMs += everyMs + (number % 7) * (everyMs / 100); // Jitter.
   }
   return { points, pointsMax };
 }
 
-/** The longest time between two neighbours that are not older than that, the present being one of them. */
+/** The longest gap between consecutive points in that range; the present counts as a point. */
 function longestGap(points: readonly AgedPoint[], { fromMs, toMs }: { fromMs: number; toMs: number }): number {
   const nowMs = points.at(-1)?.ranMs ?? 0;
   const ages = points.map(({ ranMs }) => nowMs - ranMs).filter((ageMs) => ageMs >= fromMs && ageMs <= toMs);
@@ -91,7 +91,7 @@ describe("the schedule of retention", () => {
       points.push({ number: points.length, ...point, ...decideTier(points, point, DEFAULT_RETENTION) });
     };
     for (let atMs = 0; atMs < 5 * DAY_MS; atMs += 50 * SECOND_MS) {
-      keep(first, atMs, atMs + random.between(0, 9_000)); // Each is on its way for a while.
+      keep(first, atMs, atMs + random.between(0, 9_000)); // Transfer delay.
       if (atMs > 100 * MINUTE_MS) {
         keep(later, atMs, atMs - 100 * MINUTE_MS + random.between(0, 9_000));
       }
@@ -141,7 +141,7 @@ describe("the schedule of retention", () => {
     expect(locked.filter(({ number }) => gone.has(number))).toEqual([]);
   });
 
-  test("what somebody reads stays, with all that is older", () => {
+  test("a point that is being read stays, with all older ones", () => {
     const points = live({ everyMs: 10 * MINUTE_MS, forMs: 3 * DAY_MS }).points;
     const later = { nowMs: 400 * DAY_MS, inUseNumber: 0, isFull: true };
     const numbers = points.map(({ number }) => number);

@@ -1,18 +1,18 @@
 /**
- * Which recovery points a vault keeps, and for how long.
+ * Retention policy for recovery points.
  *
- * A point gets its tier when it is made, and keeps it: the first one in a day is the daily one, whatever comes later. So it is
- * known at once how long it is locked, and no later point, request or change of the configuration makes that shorter.
+ * A point's tier is fixed at its creation: the first one in a day is the daily one, whatever comes later. So its lock
+ * duration is known at once, and no later point, request or configuration change shortens it.
  *
- * A guest whose file systems are frozen for a point an hour gets its hourly and daily points from those: the others wait a while for
- * the next one of them. The guests of a group keep hourly and daily points of the same instants.
+ * If a guest's file systems are frozen for one point an hour, its hourly and daily points are chosen from those, after
+ * a bounded wait. The guests of a group retain hourly and daily points of the same instants.
  *
- * Time is what the vault's computer has run, and not what a clock says: one that is set wrong costs no point, and a vault that
- * was off for a month has lost none. Nor does a pause erase the history: unless the volume is full, a point expires only when
- * it is too old and enough newer points of its period have replaced it.
+ * Age is measured in the vault host's run time, not by the wall clock: a wrong clock expires no point, nor does a month
+ * of downtime. Nor does a pause erase the history: unless the volume is full, a point expires only when it is too old
+ * and enough newer points of its period have replaced it.
  *
- * Weekly and monthly points are the first daily points of calendar weeks and months. They are derived and have no stored tier,
- * because 0.1.0 refuses a manifest with an unknown one.
+ * Weekly and monthly points are the first daily points of calendar weeks and months. They are derived and have no
+ * stored tier, because 0.1.0 refuses a manifest with an unknown one.
  */
 import { type PointGroup, type PointKind } from "../../../replication/core/journal/recovery-order.ts";
 import { VaultStoreFailure } from "./vault-store-failure.ts";
@@ -22,7 +22,7 @@ import { aWord, type ParsedBy } from "../../../lib/message-parsers.ts";
 
 export type { Retention };
 
-/** A `passing` point lies between two points of the other tiers. */
+/** `spaced` points are evenly spaced recent ones. `passing` points are the transient ones between the other tiers. */
 export type PointTier = ParsedBy<typeof aPointTier>;
 export const aPointTier = aWord("daily", "hourly", "spaced", "passing");
 
@@ -34,28 +34,28 @@ export type AgedPoint = {
   readonly at: string;
   /** When it was stored, by the vault's clock; ISO 8601. */
   readonly keptAt?: string;
-  /** How long the vault's computer had run when it was kept, since the store was made. */
+  /** The host's run time from the store's creation to this point's commit. */
   readonly ranMs: number;
   readonly tier: PointTier;
-  /** How long the point is locked after it was kept; 0 if it is not locked. */
+  /** The lock duration from the commit; 0 if the point is not locked. */
   readonly lockedForMs: number;
 };
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 const DAY_MS = 24 * HOUR_MS;
-/** How early a frozen point may count as due: it may take more or less time to arrive than the one an hour before. */
+/** The margin by which a frozen point may be early, because transfer times vary. */
 const EARLY_MS = 5 * MINUTE_MS;
 /** A gap of this many hours or days between two consecutive points is a pause. */
 const PAUSE_STEPS = 2;
 /** A daily point without a neighbor within this share of a week or month represents one, whatever the calendar says. */
 const ALONE_STEPS = 0.75;
-/** How long the choice of an hourly or daily point waits for a frozen one, or one of the whole group. */
+/** The time that the choice of an hourly or daily point waits for a frozen one, or one of the whole group. */
 const WAIT_FOR_BETTER_MS = { daily: HOUR_MS, hourly: 20 * MINUTE_MS } as const;
-/** After so many hours or days a group's next point is due by the vault's run time. The quarter is for points that travel long. */
+/** After so many hours or days a group's next point is due by the vault's run time. The quarter is for slow transfers. */
 const OVERDUE_STEPS = 1.25;
 /**
- * How many expired points may wait to be merged together. That costs less than merging them one by one, but more would
+ * The number of expired points that may wait to be merged together. That costs less than merging them one by one, but more would
  * slow down reading.
  */
 const PASSING_MAX = 16;
@@ -70,16 +70,16 @@ const isLasting = ({ tier }: AgedPoint): boolean => tier === "daily" || tier ===
 export function checkRetention(retention: Retention): void {
   for (const [field, value] of Object.entries(retention)) {
     if (typeof value === "number" && (!Number.isSafeInteger(value) || value < 0)) {
-      throw badOption(`retention.${field} is ${value}; give a whole number that is not negative`);
+      throw badOption(`retention.${field} is ${value}; use a non-negative integer`);
     }
   }
   if (retention.recentMax < 2) {
-    throw badOption(`retention.recentMax is ${retention.recentMax}; give 2 or more`);
+    throw badOption(`retention.recentMax is ${retention.recentMax}; use 2 or more`);
   }
   const points = RETENTION_PERIODS.reduce((sum, period) => sum + countOf(period, retention), retention.recentMax);
   if (points > retention.layersMax) {
     throw badOption(
-      `retention asks for ${points} points, and retention.layersMax is ${retention.layersMax}; keep hourly or daily points for a shorter time`,
+      `retention requires ${points} points, and retention.layersMax is ${retention.layersMax}; keep hourly or daily points for a shorter time`,
     );
   }
 }
@@ -113,7 +113,7 @@ type CalendarPeriod = Exclude<RetentionPeriod, Step>;
 
 const sinceMs = ({ ranMs }: MadePoint, before: MadePoint | undefined): number => ranMs - (before?.ranMs ?? -Infinity);
 
-/** Whether the next daily or hourly point is due, and this point is to be it. */
+/** True if this point should become the next daily or hourly one. */
 function isDue(step: Step, point: MadePoint, last: MadePoint | undefined, model: MadePoint | undefined): boolean {
   const isWorse = worthOf(point) < worthOf(model);
   const waitMs = isWorse ? WAIT_FOR_BETTER_MS[step] : 0;
@@ -123,18 +123,18 @@ function isDue(step: Step, point: MadePoint, last: MadePoint | undefined, model:
   }
   // All guests of a group have to keep the same instants, so they go by the one clock that they share, their source's.
   // That clock alone makes nothing due: half a step must also have passed in the vault's run time.
-  // Nor does it hold anything up for long, when it stands still or was ahead at the last point.
+  // Nor does it delay a point for long if it is stuck or was ahead at the last point.
   const passedSteps = sinceMs(point, last) / PERIOD_MS[step];
   const isOverdue = passedSteps >= OVERDUE_STEPS + waitMs / PERIOD_MS[step];
   const countSteps = (at: string, lessMs: number): number => Math.floor((Date.parse(at) - lessMs) / PERIOD_MS[step]);
   return isOverdue || (countSteps(point.at, waitMs) > countSteps(last.at, 0) && passedSteps >= 1 / 2);
 }
 
-/** The hourly and daily points are to be as good as the last one: frozen, and of one instant with others. */
+/** An hourly or daily point should be as good as the last one: frozen, and consistent with its group. */
 const worthOf = (point: MadePoint | undefined): number =>
   (point?.kind === "Application" ? 2 : 0) + (point?.group === undefined ? 0 : 1);
 
-/** Whether a daily point is the first of its week or month; `previous` is the daily point before it. */
+/** True if a daily point is the first of its week or month; `previous` is the daily point before it. */
 function beginsPeriod(
   period: CalendarPeriod,
   point: MadePoint,
@@ -175,7 +175,7 @@ function listRepresentatives(
   const found: Representative[] = [];
   points.forEach((point, index) => {
     const next = points[index + 1];
-    // The last point before a pause is the best one of the whole pause, so it is as young as the pause's end.
+    // The last point before a pause is the best one of the whole pause, so its age counts from the pause's end.
     if (next?.number === point.number + 1 && sinceMs(next, point) >= PAUSE_STEPS * PERIOD_MS[period]) {
       found.push({ point, fromMs: next.ranMs });
     } else if (point.tier === "daily" || point.tier === period) {
@@ -210,11 +210,11 @@ function findScheduled(
 }
 
 /**
- * Rows of points that are to go: each row is merged into the next younger point, which stays and is never the youngest.
+ * Batches of consecutive expired points. Each is merged into the next newer point, which stays and is never the newest.
  *
- * `points` are all there are, the oldest first; `nowMs` is the age of the vault as `ranMs` counts it. Up to the point
- * `inUseNumber` somebody reads, and nothing may change. A row below the youngest point waits until a point that stays comes
- * after it, or until it is long; where the volume `isFull` it does not.
+ * `points` are all points, the oldest first; `nowMs` is the vault's run time as in `ranMs`. Points up to `inUseNumber`
+ * are being read and must not change. A batch directly below the newest point waits until a retained point follows it,
+ * or until it is long, unless the volume `isFull`.
  */
 export function listExpired(
   points: readonly AgedPoint[],
@@ -238,7 +238,7 @@ export function listExpired(
   const firstWaiting = older.findLastIndex((point) => !isExpired(point)) + 1;
   const waiting = older.slice(firstWaiting);
   const isLong = isFull || waiting.length > PASSING_MAX || points.length > retention.layersMax;
-  // The last one of a long row stays, for the others to be merged into.
+  // The last one of a long batch stays, for the others to be merged into.
   const settled = isLong ? older.slice(0, -1) : older.slice(0, firstWaiting);
   return listRows(settled, isExpired);
 }

@@ -1,25 +1,25 @@
 /**
- * How long a vault's computer has run since a store was made: time that nobody sets.
+ * Run time: the accumulated uptime of a vault's host since a store was created. Setting the clock does not affect it.
  *
- * Between two starts of the computer it is exact, also over restarts of the vault. What was since the last point before the
- * computer went down is not counted, nor is the time in which it was off.
+ * It is exact within one boot, also across restarts of the vault. The time from the last point to a shutdown is not
+ * counted, nor is downtime.
  */
 import { readFileSync } from "node:fs";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 
-/** The clocks of a store; tests turn them by hand. */
+/** The clocks of a store; tests inject their own. */
 export type StoreTime = {
-  /** Milliseconds since 1970; only shown to people. */
+  /** Milliseconds since 1970; for display only. */
   readonly wallMs: () => number;
-  /** Milliseconds since this computer was started. */
+  /** Milliseconds since this host booted. */
   readonly uptimeMs: () => number;
-  /** An id that changes with each start of the computer. */
+  /** An id that changes with each boot. */
   readonly bootId: string;
-  /** The uptime at which this program was started; left out: nothing is counted before the first point after a start. */
+  /** The uptime at which this process started. If omitted, nothing is counted before the first point after a boot. */
   readonly startedAtMs?: number | undefined;
 };
 
-/** A reading that was kept. */
+/** A stored reading of the run time. */
 export type RunMark = { readonly ranMs: number; readonly bootId: string; readonly uptimeMs: number };
 
 export const systemTime = (): StoreTime => ({
@@ -34,8 +34,8 @@ export function readRunTime({ uptimeMs, bootId, startedAtMs }: StoreTime, last: 
   if (last === undefined) {
     return { ranMs: 0, bootId, uptimeMs: nowMs };
   }
-  // After a reboot, time counts from this program's start and not from the computer's: the store may have been brought
-  // to a computer that has run for months.
+  // After a reboot, time counts from the start of this process and not from the boot: the store may have been moved to
+  // a host that has run for months.
   const fromMs = last.bootId === bootId ? last.uptimeMs : Math.ceil(startedAtMs ?? nowMs);
   return { ranMs: last.ranMs + Math.max(0, nowMs - fromMs), bootId, uptimeMs: nowMs };
 }

@@ -1,7 +1,7 @@
 /**
  * The qemu-storage-daemon of one store: it opens layers, exports them by NBD, and rearranges them.
  *
- * A layer FILE.qcow2 is a node `layer-FILE`. Paths are relative to the store's folder, in which the daemon runs.
+ * A layer FILE.qcow2 is a node `layer-FILE`. Paths are relative to the store's directory, in which the daemon runs.
  *
  * Requests wait while layers are rearranged, because QEMU 7.2 sometimes fails a write that meets such a change.
  */
@@ -33,7 +33,7 @@ const LAYER_CACHE = { "l2-cache-size": 1024 * 1024, "l2-cache-entry-size": TABLE
 /** In a layer, this stores zeros in the tables alone. In its file, it makes holes of the unused slices of a table. */
 const SPARSE = { discard: "unmap", "detect-zeroes": "unmap" } as const;
 
-/** The steps of a cut and a merge, in order. A kill after any of them must leave all points whole. */
+/** The steps of a snapshot (`cut`) and a merge, in order. A kill after any of them must leave all points intact. */
 export type StoreStep =
   | "layersMade"
   | "cut"
@@ -43,7 +43,7 @@ export type StoreStep =
   | "layerRenamed"
   | "pointMoved"
   | "layersRemoved";
-/** For tests that kill at a step. */
+/** Hook for tests that kill at a step. */
 export type PassStep = (step: StoreStep) => Promise<void>;
 
 export type LayerOpening = {
@@ -59,7 +59,7 @@ export type DiskCut = { readonly open: string; readonly next: string };
 export class StorageDaemon {
   readonly #process: ChildProcess;
   readonly #directory: string;
-  /** The store's open folder. Sockets are reached through its descriptor, because their paths could be too long. */
+  /** The store's open directory. Sockets are reached through its descriptor, because their paths could be too long. */
   readonly #folder: FileHandle;
   readonly #isEncrypted: boolean;
   readonly #qmp: QmpClient;
@@ -123,7 +123,7 @@ export class StorageDaemon {
     });
   }
 
-  /** An export of the open layer stays that of the open layer, whichever that is. */
+  /** An export of the open layer follows it across snapshots. */
   async exportLayer(file: string, name: string, isWritable: boolean, map?: ChainMap): Promise<LayerClient> {
     await this.#qmp.execute(
       "block-export-add",
@@ -142,7 +142,7 @@ export class StorageDaemon {
     await gone;
   }
 
-  /** All disks go on in their next layers from the same instant. */
+  /** Atomically switches all disks to their next layers. */
   async cut(disks: readonly DiskCut[]): Promise<void> {
     const actions = disks.map((disk) => ({
       type: "blockdev-snapshot" as const,
@@ -156,7 +156,7 @@ export class StorageDaemon {
     await this.orAbort(async () => {
       await this.#gate.whileClosed(async () => {
         await this.#reopen(above, { backing: base, isWritable: false });
-        // The command needs the top of a chain, which a cut may replace at any time. A filter is a top that stays.
+        // The command needs the top of a chain, which a snapshot may replace at any time. A filter is a top that stays.
         const filter = { driver: "throttle", "throttle-group": THROTTLE_GROUP, file: nodeOf(above), "read-only": true };
         await this.#qmp.execute("blockdev-add", { "node-name": FILTER, ...filter }, PATIENT);
         const change = { "image-node-name": nodeOf(above), "backing-file": nameBacking(base, this.#isEncrypted) };
@@ -183,10 +183,10 @@ export class StorageDaemon {
     }
   }
 
-  /** Writes what it still has in memory, and ends. */
+  /** Flushes the daemon's caches and waits for it to exit. */
   async stop(): Promise<void> {
     if (this.#qmp.isOpen) {
-      await this.#qmp.execute("quit", {}, PATIENT).catch(() => undefined); // It may be gone before it answers.
+      await this.#qmp.execute("quit", {}, PATIENT).catch(() => undefined); // It may exit before it responds.
     }
     if (this.#process.exitCode === null && this.#process.signalCode === null) {
       await once(this.#process, "exit");
@@ -217,7 +217,7 @@ export class StorageDaemon {
     return options;
   }
 
-  /** Also resolves when the daemon ends; the next command then says so. */
+  /** Also resolves when the daemon exits; the next command then fails. */
   #awaitEvent(isIt: Watch["isIt"]): Promise<void> {
     return new Promise((resolve) => {
       this.#watches.add({ isIt, resolve });

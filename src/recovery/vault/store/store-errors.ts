@@ -21,7 +21,7 @@ export function toStoreFailure(error: unknown): unknown {
   }
   if (error instanceof NbdFailure || error instanceof QmpFailure || errorCode !== undefined) {
     const problem = `the store failed: ${(error as Error).message}`;
-    return new VaultStoreFailure("StoreBroken", `${problem}; look at its volume, then open the store again`, error);
+    return new VaultStoreFailure("StoreBroken", `${problem}; check its volume, then open the store again`, error);
   }
   return error;
 }
@@ -31,14 +31,14 @@ export function toLayerOpenFailure(file: string, description: string, cause: Err
   if (/password|key-secret|secret/i.test(description)) {
     return new VaultStoreFailure(
       "StoreKey",
-      "the key file is not the one that this store was made with",
+      "the key file is not the one that this store was created with",
       cause,
     ).withSubcode("WrongKey");
   }
   if (/failed to get .*lock/i.test(description)) {
-    const remedy = "stop the vault or the guest that uses it";
+    const remedy = "stop the vault or the VM that uses it";
     return new VaultStoreFailure("StoreInUse", `layers/${file} is open in another process; ${remedy}`, cause);
   }
-  const remedy = "put it back from a copy of the store, or move the store's folder away";
+  const remedy = "restore it from a backup of the store, or move the store's directory away";
   return new VaultStoreFailure("StoreUnreadable", `layers/${file} cannot be opened: ${description}; ${remedy}`, cause);
 }

@@ -29,7 +29,7 @@ type Row = {
   readonly chain: number;
   sealed: readonly string[];
   open: string | undefined;
-  /** Of the whole chain, including the open layer. */
+  /** The allocation map of the whole chain, including the open layer. */
   readonly map: ChainMap;
 };
 export type LayerExport = { readonly client: LayerClient; readonly end: () => Promise<void> };
@@ -75,14 +75,14 @@ export class StoreLayers {
     return this.#nextNumber;
   }
 
-  /** Removes what nothing needs, and opens the others. */
+  /** Removes orphaned layers, and opens the others. */
   async open({ chains, garbage }: ArrangedLayers, disks: readonly CurrentDisk[], newestPoint: number): Promise<void> {
     await this.#removeFiles(garbage);
     const files = chains.flatMap(({ sealed, open }) => [...sealed, ...(open === undefined ? [] : [open])]);
     const numbers = files.map((file) => parseLayerFile(file)?.number ?? 0);
     this.#nextNumber = Math.max(newestPoint + 1, ...numbers);
     for (const { chain, sealed, open } of chains) {
-      // The daemon carries them out in their order.
+      // The daemon executes them in order.
       await Promise.all(
         sealed.map((file, index) => this.#openLayer(file, { backing: sealed[index - 1] ?? null, isWritable: false })),
       );
@@ -106,7 +106,7 @@ export class StoreLayers {
     };
   }
 
-  /** What was written before the hold belongs to the point, and what comes later to the next one. */
+  /** Seals the open layers. Writes before the hold belong to the point, and later ones to the next. */
   async cut(hold: WriteHold): Promise<PointManifest["disks"]> {
     const disks = this.#disks;
     const cuts = disks.map(({ chain }) => {
@@ -232,7 +232,7 @@ export class StoreLayers {
     await this.#removeFiles(files);
   }
 
-  /** How much space the merge takes before it frees any. */
+  /** The space that the merge needs before it frees any. */
   measureMerge(plan: LayerMerge): Promise<number> {
     return this.#merger.measure(plan);
   }
@@ -242,7 +242,7 @@ export class StoreLayers {
     return this.#export(layer, this.#mapOf(layer));
   }
 
-  /** Exports files that lie over a layer, given the lowest first, for reading. Nobody may write to them meanwhile. */
+  /** Exports overlays of a layer, given the lowest first, for reading. Nobody may write to them meanwhile. */
   async exportOverlays(paths: readonly string[], layer: string): Promise<LayerExport> {
     const opened: string[] = [];
     const close = async (): Promise<void> => {
@@ -266,7 +266,7 @@ export class StoreLayers {
     }
   }
 
-  /** How many layers changed a disk after `from`, up to `to`; undefined where one does not lie above the other. */
+  /** The number of layers after `from`, up to `to`; undefined if `to` is not above `from` in one chain. */
   countBetween(from: string, to: string): number | undefined {
     for (const { sealed } of this.#rows.values()) {
       const [first, last] = [sealed.indexOf(from), sealed.indexOf(to)];
@@ -277,19 +277,19 @@ export class StoreLayers {
     return undefined;
   }
 
-  /** Makes a new file over a layer, for a guest to write to. It names the layer by its absolute path. */
+  /** Creates a new file over a layer, for a guest to write to. It names the layer by its absolute path. */
   async makeOverlay(path: string, { layer, bytes }: { readonly layer: string; readonly bytes: number }): Promise<void> {
     const below = resolve(this.#options.directory, "layers", layer);
     await this.#maker.make(path, { bytes, backing: nameBacking(below, this.#isEncrypted) });
   }
 
-  /** Makes a new file over an overlay. */
+  /** Creates a new file over an overlay. */
   async makeFollower(path: string, below: string): Promise<void> {
     const bytes = (await readLayerHeader(below))?.bytes ?? 0;
     await this.#maker.make(path, { bytes, backing: nameBacking(below, this.#isEncrypted) });
   }
 
-  /** The room that these layers take on the volume; by default that of all layers. */
+  /** The space that these layers take on the volume; by default that of all layers. */
   async storedBytes(files?: readonly string[]): Promise<number> {
     const folder = join(this.#options.directory, "layers");
     const found = await Promise.all(
@@ -350,7 +350,7 @@ export class StoreLayers {
   }
 
   #row(chain: number): Row {
-    return present(this.#rows.get(chain), "a disk has its row of layers");
+    return present(this.#chains.get(chain), "a disk has its row of layers");
   }
 
   #nextFile = (chain: number): string => layerFile(chain, this.#nextNumber + 1);
@@ -371,13 +371,13 @@ export class StoreLayers {
   /**
    * Returns false if a kill or a loss of power has left the open layer volatile or damaged. It holds no point.
    *
-   * A layer larger than its disk was caught while it was made or enlarged. It is not shrunk, because QEMU would write tables for
+   * A layer larger than its disk was interrupted while it was created or enlarged. It is not shrunk, because QEMU would write tables for
    * all that it cuts off: 512 MiB of them for the 2 TiB that a new layer begins with.
    */
   async #tryOpen(file: string, backing: string | null, disk: CurrentDisk): Promise<boolean> {
     const header = await readLayerHeader(this.#pathOf(file));
     if ((header?.bytes ?? 0) > disk.bytes) {
-      this.#options.log.warn({ layer: file }, "an unfinished point is larger than its disk and is thrown away");
+      this.#options.log.warn({ layer: file }, "an unfinished point is larger than its disk and is discarded");
       await this.#removeFiles([file]);
       return false;
     }

@@ -1,4 +1,4 @@
-/** Whose a store is, whether it is encrypted, and which disks it writes to. */
+/** Metadata of a store: its guest, its encryption, and its current disks. */
 import { chmod, mkdir, readdir, readFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { ignoreMissing, writeDurably } from "./durable-files.ts";
@@ -18,7 +18,7 @@ import { VaultStoreFailure } from "./vault-store-failure.ts";
 const FILE = "store.json";
 const KEY_LENGTH_MIN = 32;
 /**
- * The most bytes of all disks of a guest together, 64 TiB. Every open layer has a table in memory that grows with the size of
+ * The maximum total size of a guest's disks, 64 TiB. Every open layer has a table in memory that grows with the size of
  * the disks, and QEMU makes no layer of more than a PiB.
  */
 export const GUEST_DISK_BYTES_MAX = 2 ** 46;
@@ -29,7 +29,7 @@ export type RecordOptions = {
   readonly keyFile?: string | undefined;
 };
 
-/** Reads the store's record, or creates it if the folder is new. The key file's path is returned absolute. */
+/** Reads the store's record, or creates it if the directory is new. The key file's path is returned absolute. */
 export async function provideStoreRecord(
   directory: string,
   { guest, disks, keyFile }: RecordOptions,
@@ -45,15 +45,12 @@ export async function provideStoreRecord(
   }
   const record = parseStoreRecord(bytes, path);
   if (record.guest !== guest) {
-    throw new VaultStoreFailure(
-      "StoreOptions",
-      `${directory} has the points of guest ${record.guest}, not of ${guest}`,
-    );
+    throw new VaultStoreFailure("StoreOptions", `${directory} has the points of VM ${record.guest}, not of ${guest}`);
   }
   if (record.isEncrypted !== (key !== undefined)) {
     const remedy = record.isEncrypted
-      ? "is encrypted; give the key file that it was made with"
-      : "was made without encryption; leave the key file out, or move the folder away, and a new store is made with it";
+      ? "is encrypted; provide the key file that it was created with"
+      : "was created without encryption; omit the key file, or move the directory away to create a new, encrypted store";
     throw new VaultStoreFailure("StoreKey", `${directory} ${remedy}`);
   }
   return { record, keyFile: key };
@@ -98,11 +95,11 @@ export async function withPossibleSizes(
 
 async function makeRecord(directory: string, { guest, disks, keyFile }: RecordOptions): Promise<StoreRecord> {
   if ((await readdir(join(directory, "layers"))).length > 0) {
-    const remedy = "put it back from a copy of the store, or move the folder away";
+    const remedy = "restore it from a backup of the store, or move the directory away";
     throw new VaultStoreFailure("StoreUnreadable", `${join(directory, FILE)} is missing; ${remedy}`);
   }
   if (disks === undefined) {
-    throw new VaultStoreFailure("StoreOptions", `there is no store in ${directory} yet; name the guest's disks`);
+    throw new VaultStoreFailure("StoreOptions", `there is no store in ${directory} yet; specify the VM's disks`);
   }
   const empty: StoreRecord = { version: 1, guest, isEncrypted: keyFile !== undefined, disks: [], nextChain: 1 };
   const record = withStoredDisks(empty, disks);
@@ -113,31 +110,31 @@ async function makeRecord(directory: string, { guest, disks, keyFile }: RecordOp
 function checkDisks(disks: readonly StoredDisk[]): void {
   const ids = new Set(disks.map(({ id }) => id));
   if (disks.length === 0 || disks.length > STORED_DISKS_MAX || ids.size < disks.length || ids.has("")) {
-    throw new VaultStoreFailure(
-      "StoreOptions",
-      `disks: name 1 to ${STORED_DISKS_MAX} of them, each with an id of its own`,
-    );
+    throw new VaultStoreFailure("StoreOptions", `disks: specify 1 to ${STORED_DISKS_MAX} disks, each with a unique id`);
   }
   for (const { id, bytes } of disks) {
     if (!Number.isSafeInteger(bytes) || bytes <= 0 || bytes % SECTOR_BYTES !== 0) {
       throw new VaultStoreFailure(
         "StoreOptions",
-        `disk ${id} has ${bytes} bytes; give a multiple of ${SECTOR_BYTES} that is more than 0`,
+        `disk ${id} has ${bytes} bytes; use a positive multiple of ${SECTOR_BYTES}`,
       );
     }
   }
   if (disks.reduce((sum, { bytes }) => sum + bytes, 0) > GUEST_DISK_BYTES_MAX) {
-    throw new VaultStoreFailure("StoreOptions", `disks: give ${GUEST_DISK_BYTES_MAX} bytes at most, all together`);
+    throw new VaultStoreFailure("StoreOptions", `disks: the total size must be at most ${GUEST_DISK_BYTES_MAX} bytes`);
   }
 }
 
 export async function checkKeyFile(path: string): Promise<string> {
-  const remedy = "make one with: head -c 48 /dev/urandom | base64 -w 0 > FILE";
+  const remedy = "create one with: head -c 48 /dev/urandom | base64 -w 0 > FILE";
   const key = await readFile(path, "utf8").catch((error: unknown) => {
     throw new VaultStoreFailure("StoreKey", `the key file cannot be read: ${String(error)}; ${remedy}`, error);
   });
   if (key.length < KEY_LENGTH_MIN || key.includes("\uFFFD")) {
-    throw new VaultStoreFailure("StoreKey", `${path} is no text of ${KEY_LENGTH_MIN} characters or more; ${remedy}`);
+    throw new VaultStoreFailure(
+      "StoreKey",
+      `${path} must contain text of ${KEY_LENGTH_MIN} characters or more; ${remedy}`,
+    );
   }
   return path;
 }

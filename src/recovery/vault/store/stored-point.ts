@@ -1,4 +1,4 @@
-/** A recovery point as the vault that keeps it knows it. */
+/** A recovery point as stored in a vault. */
 import {
   type PointGroup,
   type PointKind,
@@ -8,7 +8,7 @@ import { encodeDamageNotice } from "../../core/wire/damage-notice.ts";
 
 export type StoredDisk = { readonly id: string; readonly bytes: number };
 
-/** What a courier says about the point that its data makes up; see `pointEnd`. */
+/** A courier's metadata for a new point; see `pointEnd`. */
 export type NewPoint = {
   /** A random id by which both ends know the point. */
   readonly id: string;
@@ -17,14 +17,14 @@ export type NewPoint = {
   readonly epoch: number;
   readonly kind: PointKind;
   readonly group?: PointGroup | undefined;
-  /** What came over the line for it. */
+  /** The transfer size. */
   readonly bytes: number;
 };
 
 export type StoredPoint = PointSummary & {
   readonly id: string;
   readonly epoch: number;
-  /** When it was whole and durable, by the vault's clock; ISO 8601. */
+  /** The commit time, by the vault's clock; ISO 8601. */
   readonly keptAt: string;
   /** The disks as they were at this point: a disk may have been enlarged, added or removed since. */
   readonly disks: readonly StoredDisk[];

@@ -1,11 +1,11 @@
-/** Why a store does not do what it was asked for, each with the sentence that says what to do about it. */
+/** Errors of a store. Each message includes the remedy. */
 import { Failure } from "../../../lib/failure.ts";
 
 export type VaultStoreFailureDetail = {
   readonly code:
-    /** No room for more, and what is kept is locked. What was sent since the last point counts for nothing. */
+    /** The volume is full and the stored points are locked. The data since the last point must be sent again. */
     | "StoreFull"
-    /** The disk or the storage daemon failed. The store is of no more use: close it, and open it anew. */
+    /** The disk or the storage daemon failed. Close the store and reopen it. */
     | "StoreBroken"
     /** Another process has it open. */
     | "StoreInUse"
@@ -13,13 +13,13 @@ export type VaultStoreFailureDetail = {
     | "StoreUnreadable"
     /** The key is missing, wrong, or given for a store that is not encrypted. */
     | "StoreKey"
-    /** The configuration asks for what cannot be. */
+    /** The configuration is invalid. */
     | "StoreOptions"
     /** There is no such point or disk. */
     | "NoSuchPoint"
     /** Data of a point does not match its hashes, or cannot be read. The store itself still works. */
     | "PointDamaged"
-    /** The range lies past the end of a disk, or is not made of whole sectors. */
+    /** The range lies past the end of a disk, or is not sector-aligned. */
     | "BadRange";
 };
 

@@ -1,8 +1,8 @@
 /**
- * Reads all points and says which are bad.
+ * Verification of all points against their checksums.
  *
- * Of each point only what it changed is read: the rest is in older ones, which are read as well. A point that has no hashes yet
- * (see early-hashing.ts) gets them for the next time; what cannot be read at all is seen at once.
+ * Only each point's changes are read: the rest is in older points, which are read as well. A point without hashes (see
+ * early-hashing.ts) gets them for the next time; unreadable data is reported at once.
  */
 import { NbdFailure } from "../../../platform/qemu/nbd-client.ts";
 import { type LayerClient } from "./layer-client.ts";
@@ -49,7 +49,6 @@ type Reading = {
   readonly report: (part: DiskPart, problem: string) => void;
 };
 
-/** How many granules are read and hashed in one go. */
 const GRANULES_AT_A_TIME = 64;
 /** With more damaged parts than this, a whole disk counts as damaged. */
 const DAMAGED_PARTS_MAX = 1000;
@@ -68,7 +67,7 @@ export const showsDamage = (
 export const describePart = ({ id }: { readonly id: string }, { offset, bytes }: DiskPart, what: string): string =>
   `disk ${id}: the ${Math.ceil(bytes / 1024)} KiB at ${offset} ${what}`;
 
-/** Whether a read failed because of the layers, and not because the storage daemon ended. */
+/** True if a read failed because of the layers, and not because the storage daemon ended. */
 export const isUnreadable = (error: unknown): boolean =>
   error instanceof NbdFailure && ![0, NBD_SHUTDOWN].includes(error.detail.errno);
 
@@ -121,7 +120,7 @@ async function verifyDisk(
 }
 
 /**
- * Finds the first of `points` that has overwritten all damaged parts. Hashes cannot tell: a point that changes a piece of a damaged
+ * Finds the first of `points` that has overwritten all damaged parts. Hashes cannot tell: a point that changes part of a damaged
  * granule gets a hash that includes the damage.
  */
 export async function traceDamage(
@@ -180,7 +179,10 @@ async function compareAll(path: string, reading: Reading): Promise<void> {
       const first = firstGranule + at / HASH_BYTES;
       const found = await hashRange(reading, first, kept.length / HASH_BYTES);
       for (const granule of found === undefined ? [] : listDifferences(kept, found)) {
-        reading.report({ offset: (first + granule) * HASHED_BYTES, bytes: HASHED_BYTES }, "are not what was kept");
+        reading.report(
+          { offset: (first + granule) * HASHED_BYTES, bytes: HASHED_BYTES },
+          "do not match their checksum",
+        );
       }
     }
   }
@@ -193,7 +195,7 @@ function listDifferences(kept: Buffer, found: Buffer): readonly number[] {
   );
 }
 
-/** Keeps no checksums if something could not be read, so that the next verification looks again. */
+/** Keeps no checksums if something could not be read, so that the next verification retries. */
 async function hashAll(path: string, reading: Reading): Promise<void> {
   const unread: DiskPart[] = [];
   const report: Reading["report"] = (part, problem) => {
