@@ -1,8 +1,8 @@
 /**
- * Reads what people wrote (a file, flags) with a zod schema and says everything that is wrong with it at once.
+ * Input validation: parses user input (a file, flags) with a zod schema and reports all errors at once.
  *
- * Contract: each problem is one line that names the field's path, what has to stand there, and what was found. The schema's
- * own `error` texts are completions of "must be ...", so the remedy stands beside the field it concerns.
+ * Contract: each problem is one line with the field's path, the expected value and the actual value. The schema's own
+ * `error` texts complete "must be ...", so the fix appears next to its field.
  */
 import { type z } from "zod";
 import { Failure } from "../lib/failure.ts";

@@ -9,14 +9,14 @@ import {
   PROTECTED_VM_REASONS,
 } from "./conditions.ts";
 
-test("the types of the engine are ours, in the same spelling", () => {
+test("the engine's condition types match those of the API", () => {
   const ofEngine: readonly EngineConditionType[] = GUEST_CONDITION_TYPES;
   const ours: readonly GuestConditionType[] = ofEngine; // The compiler is the test.
   expect(new Set(ours).size).toBe(5);
   expect(PROTECTED_VM_CONDITION_TYPES.slice(0, 3)).toEqual(["Ready", "Reconciling", "Stalled"]);
 });
 
-/** The engine's reasons are texts to its protocol, which does not know this folder; so the two files are compared. */
+/** The engine's protocol cannot import this directory and treats reasons as strings, so the two files are compared. */
 test("every reason that the engine gives is one of its condition's", () => {
   const report = readFileSync(new URL("../replication/engine/session/report.ts", import.meta.url), "utf8");
   const inPlace = report.matchAll(/type: "(?<type>\w+)", status[^\n]*reason: (?<reasons>[^,\n]*)/g);

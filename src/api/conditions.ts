@@ -1,8 +1,8 @@
 /**
- * Conditions: what somebody has to know about an object, in the form that kstatus, Argo CD and `kubectl wait` understand.
+ * Status conditions, in the form that kstatus, Argo CD and `kubectl wait` understand.
  *
- * Who writes one writes all of its object's conditions, in the order of the list here, each time; `lastTransitionTime` moves
- * only with `status`. Reconciling and Stalled are True when something is wrong or not finished, all others when all is well.
+ * A writer always writes all of an object's conditions, in the order listed here; `lastTransitionTime` changes only
+ * with `status`. Reconciling and Stalled are True when something is wrong or in progress, the others when healthy.
  */
 import { z } from "zod";
 import { counter, oneOf, struct, text, time } from "./fields.ts";
@@ -12,17 +12,17 @@ import { RECOVERY_TROUBLES } from "./recovery-schemas.ts";
 export const condition = struct({
   type: text(316)
     .regex(/^([a-z0-9]([-a-z0-9.]*[a-z0-9])?\/)?[A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?$/, "the type of a condition")
-    .describe("What the condition is about."),
+    .describe("The type of the condition."),
   status: oneOf(["True", "False", "Unknown"]).describe("Whether the condition is true."),
   observedGeneration: counter().optional().describe("The metadata.generation to which the condition refers."),
   lastTransitionTime: time().describe("When the status last changed."),
   reason: text(1_024)
     .regex(/^[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?$/, "a reason in PascalCase")
-    .describe("The reason, for programs."),
+    .describe("The machine-readable reason."),
   message: z
     .string("a text")
     .max(32_768, "a text of at most 32768 characters")
-    .describe("The reason, for people, with the remedy if there is one."),
+    .describe("A human-readable message, with the fix if there is one."),
 });
 
 export type Condition = z.output<typeof condition>;
@@ -33,7 +33,7 @@ export const isTrue = (
   type: string,
 ): boolean => conditions?.some((each) => each.type === type && each.status === "True") ?? false;
 
-/** What the engines of a pair find out about their guest; in a ProtectedVM's status it is the primary's finding. */
+/** Conditions reported by a pair's engines. A ProtectedVM's status has those of the primary. */
 export const GUEST_CONDITION_TYPES = [
   "InSync",
   "QuorumReachable",
@@ -81,7 +81,7 @@ export const DR_POLICY_CONDITION_TYPES = [
 ] as const;
 export type DrPolicyConditionType = (typeof DR_POLICY_CONDITION_TYPES)[number];
 
-/** For any condition of an engine: no side has reported yet, or none reports any more. */
+/** Valid for any engine condition: no side has reported yet, or the reports have stopped. */
 const NOT_REPORTED = "NotReported";
 
 /**
@@ -93,25 +93,25 @@ export const PROTECTED_VM_REASONS = {
   Ready: [
     /** The guest runs and its standby is in sync. */
     "Protected",
-    /** Volumes, guests and the pair are being made; nothing runs yet, or only the ordinary instance that the guest migrates from. */
+    /** Volumes, VMIs and the pair are being created. Nothing runs yet, except the source VMI of a live protection. */
     "Creating",
-    /** The guest runs and its standby receives the first or a new whole copy. */
+    /** The guest runs and its standby is receiving a full copy. */
     "Synchronising",
     /** The guest runs without a standby: one was lost, or none could be made. */
     "Unprotected",
-    /** The guest runs unprotected, because it changes its memory faster than the standby takes it. The copy is tried again. */
+    /** The guest runs unprotected because it dirties memory faster than it can be replicated. The copy is retried. */
     "NotConverging",
-    /** An engine is being replaced, or the guest is on its way to the other side: no side says now that it runs the guest. */
+    /** An engine is being replaced or the guest is moving, so no side currently reports that it runs the guest. */
     "ChangingSides",
-    /** No side runs the guest: it ended, waits for the quorum, is started anew, or its last owner's host is away. */
+    /** No side runs the guest: it stopped, waits for the quorum, is restarting, or its last owner's host is down. */
     "NotRunning",
-    /** The reason of Stalled says what a person has to do. */
+    /** The reason of Stalled gives the required user action. */
     "Stalled",
-    /** The pair is being taken apart. */
+    /** The pair is being torn down. */
     "Deleting",
     /** The guest of a recovery test has booted. */
     "TestPassed",
-    /** The guest of a recovery test runs, and nothing says whether it has booted. */
+    /** The guest of a recovery test runs, but there is no evidence that it has booted. */
     "TestUnproven",
     /** The guest of a recovery test has not booted. */
     "TestFailed",
@@ -120,24 +120,24 @@ export const PROTECTED_VM_REASONS = {
   ],
   /** Whether the operator still has something to do. */
   Reconciling: [
-    /** The cluster is as the spec wants it. */
+    /** The cluster matches the spec. */
     "Settled",
-    /** Volumes, guests or the pair are being made, or made again elsewhere after a loss. */
+    /** Volumes, VMIs or the pair are being created, or recreated elsewhere after a loss. */
     "Creating",
-    /** The standby receives a whole copy. */
+    /** The standby is receiving a full copy. */
     "Synchronising",
-    /** The standby would receive a whole copy, if the guest changed less of its memory. */
+    /** The full copy cannot finish until the guest dirties less memory. */
     "NotConverging",
     /** The guest moves to the other side, planned or not. */
     "ChangingSides",
-    /** The pair is being taken apart. */
+    /** The pair is being torn down. */
     "Deleting",
     /** The operator waits for the primary to report. */
     NOT_REPORTED,
   ],
-  /** Whether the operator has to wait for a person. */
+  /** True if the operator is waiting for user action. */
   Stalled: [
-    /** Nothing stands in the way. */
+    /** Nothing is blocked. */
     "NotStalled",
     /** There is no VirtualMachine of the name in virtualMachineRef. */
     "VirtualMachineNotFound",
@@ -165,15 +165,15 @@ export const PROTECTED_VM_REASONS = {
     "SplitSitePairNotFound",
     /** The sites of that SplitSitePair are farther apart than it allows, as its other guests have found out. */
     "SitesTooFar",
-    /** The nodes of its group, or those that are left of them by placement.apartFrom, cannot have it. */
+    /** Its group's nodes, less those excluded by placement.apartFrom, cannot host it. */
     "GroupElsewhere",
-    /** The node that is to have the other side failed again and again; a person has to clear it. */
+    /** The node for the other side failed repeatedly; a user has to clear it. */
     "Isolated",
-    /** The replication links of nodes that could have it are full of other guests' checkpoints. */
+    /** The replication links of all eligible nodes are saturated by other guests' checkpoints. */
     "LinkFull",
     /** Every port for engines is taken. */
     "PortsMissing",
-    /** The two nodes have no processor model or machine type in common. */
+    /** The two nodes have no CPU model or machine type in common. */
     "NodesDiffer",
     /** A volume cannot be made or is too small for its disk. */
     "StorageUnusable",
@@ -195,9 +195,9 @@ export const PROTECTED_VM_REASONS = {
   InSync: [
     /** The standby holds every acknowledged epoch. */
     "Protected",
-    /** A whole copy is on its way. */
+    /** A full copy is in progress. */
     "Synchronising",
-    /** The guest changes its memory faster than the standby takes it. */
+    /** The guest dirties memory faster than it can be replicated. */
     "NotConverging",
     /** There is no standby, or it is stale. */
     "Unprotected",
@@ -208,7 +208,7 @@ export const PROTECTED_VM_REASONS = {
   QuorumReachable: [
     /** The quorum answers. */
     "Reachable",
-    /** The quorum does not answer: a healthy pair goes on, and no failover is possible. */
+    /** The quorum does not respond: a healthy pair keeps running, but cannot fail over. */
     "Unreachable",
     /** The quorum has no record of the VM, or an outdated one: the VM cannot start or fail over. */
     "RecordLost",
@@ -219,7 +219,7 @@ export const PROTECTED_VM_REASONS = {
     "WithinBound",
     /** Packets waited longer than allowed. */
     "BoundExceeded",
-    /** Nothing that the guest sent was held back yet. */
+    /** No output has been buffered yet. */
     "NoOutput",
     NOT_REPORTED,
   ],
@@ -228,7 +228,7 @@ export const PROTECTED_VM_REASONS = {
     "Healthy",
     /** A disk or its mirror failed. */
     "DiskFailed",
-    /** A volume has no room. */
+    /** A volume has no free space. */
     "VolumeFull",
     /** Requests take far longer than is usual for that disk. */
     "DiskSlow",
@@ -247,20 +247,20 @@ export const PROTECTED_VM_REASONS = {
     "RoundTripExceeded",
     NOT_REPORTED,
   ],
-  /** Whether every part of the guest's sides works, as far as anybody has seen. */
+  /** Observed health of the components of both sides. */
   ComponentsHealthy: [
-    /** Nothing that failed is out of service still. */
+    /** No component is out of service. */
     "Healthy",
     /** Something is out of service; status.faults has what, why, and what to do. */
     "OutOfService",
-    /** Something failed again and again, and is not used until a person clears it. */
+    /** A component failed repeatedly, and is not used until a user clears it. */
     "Isolated",
     /** Hardware of one of its nodes predicts the loss of that node or of its data; status.hardwareFaults has the part. */
     "HardwareFailing",
-    /** Hardware of one of its nodes needs a person. */
+    /** Hardware of one of its nodes needs attention. */
     "HardwareDegraded",
   ],
-  /** Whether the guest's sides are where it wants them beside other guests. */
+  /** Affinity and anti-affinity to other guests. */
   PlacementMet: [
     /** The guest is with its group, and apart from those it is to be apart from. */
     "Met",
@@ -271,13 +271,13 @@ export const PROTECTED_VM_REASONS = {
     /** The guest shares a node with another one, although one of the two is to be apart from the other. */
     "NotApart",
   ],
-  /** Whether the newest recovery point at the vault is as new as the DRPolicy wants. */
+  /** Age of the vault's latest recovery point against the DRPolicy's RPO. */
   RecoveryPointFresh: [
-    /** The newest point meets the objective. */
+    /** The latest point meets the RPO. */
     "Fresh",
     /** Everything is being sent to the vault for the first time; there is no point yet. */
     "FirstCopy",
-    /** The newest point is too old, and nothing is known to stand in the way of the next one. */
+    /** The latest point is too old, with no known cause. */
     "Late",
     ...RECOVERY_TROUBLES,
     /** There is no DRPolicy of the name in disasterRecovery.policyRef. */
@@ -290,7 +290,7 @@ export const PROTECTED_VM_REASONS = {
     "NotRunning",
     NOT_REPORTED,
   ],
-  /** Whether the guest's services answer their probes rightly and in time. It says nothing about the guest's protection. */
+  /** Correct and timely responses to the guest's probes. Independent of its protection. */
   ObjectiveMet: [
     /** Every probe is answered in time. */
     "Met",
@@ -343,14 +343,14 @@ export const DR_POLICY_REASONS = {
   RecoveryPointsFresh: ["Fresh", "Late", "NoGuests"],
   StorageSufficient: ["Sufficient", "RunningOut", "VaultFull", NOT_REPORTED],
   RecoveryTested: ["Passed", "NotPassed", "NotTested"],
-  /** Present only in the last 30 days of the certificate or its authority. After them, Stalled takes over. */
+  /** Present only in the last 30 days of the certificate or its CA. After them, Stalled takes over. */
   CertificateExpiring: ["ExpiresSoon"],
 } as const satisfies Readonly<Record<DrPolicyConditionType, readonly string[]>>;
 
 type ReasonsOf<Table extends Readonly<Record<string, readonly string[]>>> = {
   readonly [Type in keyof Table]: Table[Type][number];
 };
-/** Which reasons go with which condition; a writer of conditions takes its types from here. */
+/** Valid reasons for each condition type. */
 export type ProtectedVmReason = ReasonsOf<typeof PROTECTED_VM_REASONS>;
 export type SplitSitePairReason = ReasonsOf<typeof SPLIT_SITE_PAIR_REASONS>;
 export type DrPolicyReason = ReasonsOf<typeof DR_POLICY_REASONS>;

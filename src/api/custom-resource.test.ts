@@ -15,18 +15,18 @@ const root = join(import.meta.dirname, "../..");
 describe.each(customResources.map((resource) => ({ resource, kind: resource.kind })))("$kind", ({ resource }) => {
   const crd = encodeCrd(resource);
 
-  test("the CRD is one that the API server takes", () => {
+  test("the API server accepts the CRD", () => {
     expect(listCrdFaults(crd)).toEqual([]);
   });
 
   const schema = readSchema(crd);
 
-  test("every column shows a field that there is", () => {
+  test("every column refers to an existing field", () => {
     const paths = resource.columns.map(({ jsonPath }) => jsonPath).filter((path) => !path.startsWith(".metadata."));
     expect(paths.filter((path) => readField(schema, path) === undefined)).toEqual([]);
   });
 
-  test("every field of the spec that a person may set is explained", () => {
+  test("every user-settable spec field has a description", () => {
     const depth = resource.kind === "ProtectedVM" ? 3 : 1;
     expect(listUnexplained(readField(schema, ".spec") ?? {}, "spec", depth)).toEqual([]);
   });

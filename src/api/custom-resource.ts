@@ -1,7 +1,7 @@
 /**
- * What one of our resources is: its names, its schemas, its columns, and the CustomResourceDefinition made of them.
+ * Custom resource descriptor: names, schemas and printer columns, and the CustomResourceDefinition generated from them.
  *
- * The same description serves whoever needs to know a resource: the CRD, access rules, the command line, the console.
+ * It is shared by the CRD, the RBAC rules, the CLI and the console.
  */
 import { z } from "zod";
 import { objectName, struct, time } from "./fields.ts";
@@ -36,11 +36,11 @@ export type CustomResource = {
 export const ageColumn: PrinterColumn = {
   name: "Age",
   type: "date",
-  description: "Time since the object was made.",
+  description: "Time since the object was created.",
   jsonPath: ".metadata.creationTimestamp",
 };
 
-/** The part of an object's metadata that somebody here reads. */
+/** The metadata fields that Twinrun reads. */
 const metadata = struct({
   name: objectName(),
   namespace: objectName().optional(),

@@ -1,4 +1,4 @@
-/** Every custom resource there is: what CRDs, access rules and documentation are generated from. */
+/** All custom resources. CRDs, RBAC rules and documentation are generated from this list. */
 import { type CustomResource } from "./custom-resource.ts";
 import { drPolicyResource } from "./dr-policy.ts";
 import { guestPairResource } from "./guest-pair.ts";

@@ -4,7 +4,7 @@ import { buildDrPolicy } from "../../test/fixtures/cluster/resources.ts";
 import { drPolicyRows } from "../../test/fixtures/api/dr-policy-rows.ts";
 import { parseDrPolicy, drPolicyResource } from "./dr-policy.ts";
 
-describe("zod and the CRD take", () => {
+describe("zod and the CRD accept", () => {
   test.each(drPolicyRows.taken)("$when", ({ object }) => {
     expectAccepted(drPolicyResource, parseDrPolicy, object);
   });
@@ -16,7 +16,7 @@ describe("zod and the CRD refuse", () => {
   });
 });
 
-describe("the CRD, which sees what was there before,", () => {
+describe("the CRD's transition rules:", () => {
   test.each(drPolicyRows.changes)("$when", ({ before, after, refused }) => {
     expectChange(drPolicyResource, {
       before: buildDrPolicy(before),
@@ -26,7 +26,7 @@ describe("the CRD, which sees what was there before,", () => {
   });
 });
 
-test("a minute may be lost and a second guest is stopped when nothing is said", () => {
+test("by default the RPO is one minute and a superseded guest is stopped", () => {
   expect(parseDrPolicy(buildDrPolicy(), "object").spec).toMatchObject({
     recoveryPointObjectiveSeconds: 60,
     whenSuperseded: "Stop",

@@ -1,7 +1,7 @@
 /**
- * DRPolicy: where recovery points of guests go, how new the newest one has to be, and what happens to a guest that was started at the
- * other site. How long points are kept, and when they are tested, is the vault's to say: what can write to a vault must not be able
- * to take anything from it.
+ * DRPolicy: the destination of recovery points, the RPO, and the handling of a guest that was started at the other
+ * site. Retention and recovery tests are configured at the vault, so that a client with write access cannot delete
+ * anything.
  */
 import { type z } from "zod";
 import { parseInput } from "./checked-input.ts";
@@ -21,10 +21,10 @@ const target = struct({
   credentialsSecretRef: struct({
     name: objectName().describe("The name of the Secret, in the namespace in which Twinrun is installed."),
   }).describe(
-    "A Secret with the certificate of this site (tls.crt), its key (tls.key), and the authority of the vault's " +
+    "A Secret with the certificate of this site (tls.crt), its key (tls.key), and the CA of the vault's " +
       "certificate (ca.crt).",
   ),
-}).describe("The vault that keeps the recovery points.");
+}).describe("The vault that stores the recovery points.");
 
 const spec = struct({
   target,
@@ -36,38 +36,38 @@ const spec = struct({
   recoveryPointObjectiveSeconds: recoveryObjectiveSeconds
     .default(60)
     .describe(
-      "How old the newest recovery point of a guest may become, in seconds: so much is lost at most. A point shows all " +
-        "disks of the guest as a loss of power would leave them.",
+      "The recovery point objective (RPO): the maximum age of a VM's latest recovery point, in seconds. A recovery point " +
+        "is crash-consistent across all disks of the VM.",
     ),
   ...recoverySettings.shape,
-}).describe("Where recovery points go, and how new the newest one has to be.");
+}).describe("The destination of recovery points, and the RPO.");
 
 const status = struct({
-  observedGeneration: counter().optional().describe("The metadata.generation that this status is about."),
+  observedGeneration: counter().optional().describe("The metadata.generation that this status reflects."),
   conditions: listByKey(condition, "type", { max: 32 })
     .optional()
-    .describe(`What there is to know: ${DR_POLICY_CONDITION_TYPES.join(", ")}.`),
+    .describe(`Condition types: ${DR_POLICY_CONDITION_TYPES.join(", ")}.`),
   certificateEndsAt: time()
     .optional()
-    .describe("When the certificate of this site ends; absent while there is no usable one."),
+    .describe("When this site's certificate expires; absent while there is no usable one."),
   guests: struct({
-    count: counter().describe("How many guests use the DRPolicy."),
-    fresh: counter().describe("For how many of them the newest point is as new as the objective wants."),
+    count: counter().describe("The number of VMs that use the DRPolicy."),
+    fresh: counter().describe("The number of those VMs that meet the RPO."),
   })
     .optional()
-    .describe("The guests with this DRPolicy."),
+    .describe("The VMs with this DRPolicy."),
   oldestPointSeconds: counter()
     .optional()
     .describe(
-      "Of the newest points of all guests, the age of the oldest one as last reported, in seconds. Written every ten " +
-        "seconds at most; absent while no guest has a point.",
+      "The highest reported age of any VM's latest recovery point, in seconds. Updated at most every ten " +
+        "seconds; absent while no VM has a recovery point.",
     ),
   withinObjectivePercent: measure()
     .max(100)
     .optional()
     .describe(
-      "For how much of the last 30 days the newest points were as new as the objective wants, in percent, over all " +
-        "guests. Periods about which nobody knows are left out.",
+      "The percentage of the last 30 days in which the RPO was met, across all " +
+        "VMs. Periods without data are excluded.",
     ),
 }).describe("The state of the recovery points.");
 
@@ -76,7 +76,7 @@ const drPolicyObject = objectOf("DRPolicy", spec, status);
 export type DrPolicy = z.output<typeof drPolicyObject>;
 export type DrPolicyStatus = z.output<typeof status>;
 
-/** A DRPolicy with its defaults; `subject` says where it comes from. Throws InputFailure with every mistake. */
+/** Parses a DRPolicy and applies defaults; `subject` names its source. Throws InputFailure with all errors. */
 export function parseDrPolicy(value: unknown, subject: string): DrPolicy {
   return parseInput(drPolicyObject, value, subject);
 }
@@ -92,14 +92,14 @@ export const drPolicyResource: CustomResource = {
   shortNames: ["drp"],
   categories: ["twinrun"],
   scope: "Cluster",
-  description: "Where recovery points of guests go, and how new the newest one has to be.",
+  description: "A disaster recovery policy: the destination of recovery points, and the RPO.",
   spec,
   status,
   columns: [
     {
       name: "Ready",
       type: "string",
-      description: "Whether guests can use it.",
+      description: "Whether VMs can use it.",
       jsonPath: conditionStatus("Ready"),
     },
     {
@@ -108,23 +108,23 @@ export const drPolicyResource: CustomResource = {
       description: "Whether the nodes reach the vault.",
       jsonPath: conditionStatus("TargetReachable"),
     },
-    { name: "Guests", type: "integer", description: "How many guests use it.", jsonPath: ".status.guests.count" },
+    { name: "Guests", type: "integer", description: "How many VMs use it.", jsonPath: ".status.guests.count" },
     {
       name: "Fresh",
       type: "integer",
-      description: "How many guests have a recovery point that is new enough.",
+      description: "The number of VMs that meet the RPO.",
       jsonPath: ".status.guests.fresh",
     },
     {
       name: "Oldest s",
       type: "integer",
-      description: "Of the newest points of all guests, the age of the oldest one, in seconds.",
+      description: "The highest age of any VM's latest recovery point, in seconds.",
       jsonPath: ".status.oldestPointSeconds",
     },
     {
       name: "Objective s",
       type: "integer",
-      description: "How old the newest point of a guest may become, in seconds.",
+      description: "The RPO, in seconds.",
       jsonPath: ".spec.recoveryPointObjectiveSeconds",
     },
     ageColumn,
@@ -138,7 +138,7 @@ export const drPolicyResource: CustomResource = {
     {
       name: "Within %",
       type: "number",
-      description: "For how much of the last 30 days the points were new enough.",
+      description: "The percentage of the last 30 days in which the RPO was met.",
       jsonPath: ".status.withinObjectivePercent",
       priority: 1,
     },

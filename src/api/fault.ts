@@ -1,5 +1,5 @@
 /**
- * A record of a fault, as it stands in the status of GuestPairs (what an agent has seen) and of ProtectedVMs (what became of it).
+ * Fault records in the status of GuestPairs (an agent's observations) and ProtectedVMs (the resulting state).
  *
  * A component is a part of a side of the guest: `host`, `agent`, `engine`, `qemu`, `devices`, `memory`, `disk/NAME`, `link/NAME`,
  * `uplink/NAME`.
@@ -16,8 +16,8 @@ const shared = {
     .describe("What failed: host, agent, engine, qemu, devices, memory, disk/NAME, link/NAME or uplink/NAME."),
   code: text(64)
     .regex(/^[A-Z][A-Za-z0-9]*$/, "a code in PascalCase")
-    .describe("How it failed, for programs."),
-  message: text(1_024).describe("What was seen, for people."),
+    .describe("The machine-readable fault code."),
+  message: text(1_024).describe("A human-readable description of the fault."),
   firstAt: time().describe("When the fault was seen for the first time."),
   lastAt: time().describe("When the fault was seen last."),
   count: counter().describe("How often the fault was seen."),
@@ -27,8 +27,8 @@ const shared = {
   incidents: sequence(time(), { max: 16 }).describe(
     "When the fault put the component out of service, within the last hour.",
   ),
-  done: text(1_024).describe("What Twinrun does about it."),
-  remedy: text(1_024).describe("What a person should do."),
+  done: text(1_024).describe("The action that Twinrun takes."),
+  remedy: text(1_024).describe("The recommended user action."),
 };
 
 /** A fault as one agent has seen it. */
@@ -45,12 +45,10 @@ const FAULT_STATES = ["Isolated", "OutOfService", "InService"] as const;
 export const fault = struct({
   ...shared,
   state: oneOf(FAULT_STATES).describe(
-    "OutOfService: the component does not work. InService: it works again. Isolated: it failed again and again, and " +
-      "is not used for a new copy of the guest until a person clears it (kubectl twinrun faults clear).",
+    "OutOfService: the component does not work. InService: it works again. Isolated: it failed repeatedly, and " +
+      "is not used for a new replica until a user clears it (kubectl twinrun faults clear).",
   ),
-  clearedAt: time()
-    .optional()
-    .describe("When a person last cleared the component; earlier faults do not count any more."),
+  clearedAt: time().optional().describe("When a user last cleared the component; earlier faults no longer count."),
 });
 
 export type FaultStatus = z.output<typeof fault>;

@@ -1,6 +1,6 @@
 /**
- * The kinds of fields our resources are made of: each brings its limits, which the API server wants for every text, list and
- * map, and an error text that completes "must be ..." (see checked-input.ts).
+ * Field schemas for the custom resources. Each has the size limits that the API server requires for strings, lists and
+ * maps, and an error text that completes "must be ..." (see checked-input.ts).
  */
 import { z } from "zod";
 
@@ -19,12 +19,12 @@ export function wholeNumber(low: number, high: number): z.ZodNumber {
   return z.int(says).min(low, says).max(high, says);
 }
 
-/** Something that is counted and has no greatest value of its own: terms, epochs, bytes. */
+/** A count without an upper bound: terms, epochs, bytes. */
 export function counter(): z.ZodNumber {
   return z.int("a whole number").min(0, "a whole number from 0");
 }
 
-/** A measured number, fractions included. Only for status: what people declare are whole numbers. */
+/** A measurement, possibly fractional. Status only: specs use integers. */
 export function measure(): z.ZodNumber {
   return z.number("a number").min(0, "a number from 0");
 }
@@ -92,7 +92,7 @@ function bounded<Item extends z.ZodType>(item: Item, { min = 0, max }: Lengths):
   return min === 0 ? list : list.min(min, says);
 }
 
-/** Labels, annotations, selectors: texts by name. */
+/** A string map, for labels, annotations and selectors. */
 export function textMap(entriesMax: number, lengthMax: number): z.ZodRecord<z.ZodString, z.ZodString> {
   const says = `at most ${entriesMax} texts by name`;
   return z

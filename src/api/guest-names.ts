@@ -1,4 +1,4 @@
-/** Names that are made from a ProtectedVM and stay the same for ever, whoever works them out. */
+/** Stable, deterministic names derived from a ProtectedVM. */
 import { sha1, sha256 } from "../lib/sha.ts";
 
 const NAME_LENGTH_MAX = 63;
@@ -11,12 +11,14 @@ export function guestNameOf(name: string, uid: string): string {
 /** The name of the Lease with the quorum's record of a guest, where records are Leases. */
 export const recordLeaseName = (guest: string): string => `guest-${guest}`;
 
-/** Six digits that tell one side's objects from the other's, and from those of the same name in another namespace. */
+/**
+ * Six hex digits that distinguish a side's objects from its peer's, and from those of the same name in another namespace.
+ */
 export const sideMark = (uid: string, node: string): string => sha256(uid + node).slice(0, 6);
 
 export const sideName = (name: string, mark: string): string => `${shorten(name, NAME_LENGTH_MAX - 7)}-${mark}`;
 
-/** The mark in a name that {@link sideName} made. */
+/** Extracts the suffix from a result of {@link sideName}. */
 export const readSideMark = (name: string): string | undefined => /-([0-9a-f]{6})$/.exec(name)?.[1];
 
 export const isOfSide = (name: string, mark: string): boolean => name.endsWith(`-${mark}`);

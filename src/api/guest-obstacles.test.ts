@@ -48,7 +48,7 @@ describe("a guest that can be protected", () => {
   });
 });
 
-test("[kubevirt-defaults] what KubeVirt adds is judged, too", () => {
+test("[kubevirt-defaults] KubeVirt's defaults are validated, too", () => {
   expect(listGuestObstacles({ domain: {} })).toMatchObject([{ code: "AddressBelongsToPod", severity: "limited" }]);
   const volumes = [{ name: "archive", hostDisk: { path: "/srv/archive.img" } }];
   expect(listOthers({ domain: {}, volumes })).toMatchObject([
@@ -69,7 +69,7 @@ test.each([
   expect(findPresetObstacle(spec)?.field).toBe(field);
 });
 
-describe("a guest that cannot, or less well", () => {
+describe("a guest that is refused, or protected with limitations", () => {
   const devices = "spec.domain.devices";
   test.each<{
     readonly when: string;
@@ -242,7 +242,7 @@ describe("a guest that cannot, or less well", () => {
     expect(obstacles[0]?.remedy).not.toBe("");
   });
 
-  test("a spec that is built otherwise than expected says nothing, and breaks nothing", () => {
+  test("a malformed spec yields no blockers and no exception", () => {
     expect(listGuestObstacles({ domain: "a", networks: [{}], volumes: {} })).toEqual([]);
   });
 });

@@ -1,15 +1,15 @@
 /**
- * What of a VirtualMachineInstance's spec cannot be protected, or not well, with the field it stands in and the remedy.
+ * Protection blockers: settings in a VMI spec that prevent or limit protection, each with its field and fix.
  *
- * It is said before anything is made. The hook looks again at the domain KubeVirt makes of it, the engine at the QEMU that runs
- * (cluster/hook/domain-obstacles.ts, platform/qemu/machine.ts); they are the judges, this is early.
+ * This is an early check, before anything is created. The authoritative checks are those of the hook, on the libvirt
+ * domain, and of the engine, on the running QEMU (cluster/hook/domain-obstacles.ts, platform/qemu/machine.ts).
  */
 
 import { readText } from "../lib/json-merge.ts";
 import { completeInstance } from "./kubevirt-defaults.ts";
 import { isWrittenDisk } from "./written-disk.ts";
 
-/** Whatever was read from an API server; only fields that are looked at are checked. */
+/** Unvalidated JSON from the API server; fields are checked when they are read. */
 type Json = Readonly<Record<string, unknown>>;
 
 export type GuestObstacle = {
@@ -49,7 +49,7 @@ export type GuestObstacle = {
   readonly remedy: string;
 };
 
-/** Lists obstacles in the order of the spec's fields; empty for a guest that can be protected without a loss. */
+/** Lists blockers in field order; empty if the guest can be fully protected. */
 export function listGuestObstacles(given: Json): readonly GuestObstacle[] {
   const spec = completeInstance(given);
   const domain = objectAt(spec, "domain");
@@ -63,22 +63,22 @@ export function listGuestObstacles(given: Json): readonly GuestObstacle[] {
   ];
 }
 
-/** Settings that stand elsewhere than in the VirtualMachine. `field` is below the VirtualMachine. */
+/** A setting that is defined outside the VirtualMachine. `field` is relative to the VirtualMachine. */
 export type PresetObstacle = Pick<GuestObstacle, "field" | "message" | "remedy">;
 
-/** KubeVirt puts what stands there into the instance that it makes itself, and into no other: the sides would not be alike. */
+/** KubeVirt applies instance types and preferences only to the VMI that it creates itself, so the sides would differ. */
 export function findPresetObstacle(virtualMachineSpec: Json): PresetObstacle | undefined {
   if (isThere(virtualMachineSpec["instancetype"])) {
     return {
       field: "spec.instancetype",
-      message: `its processors and memory stand in ${namePreset("instance type", virtualMachineSpec["instancetype"])}`,
+      message: `its CPUs and memory are defined in ${namePreset("instance type", virtualMachineSpec["instancetype"])}`,
       remedy: "write them into the VirtualMachine itself",
     };
   }
   return isThere(virtualMachineSpec["preference"])
     ? {
         field: "spec.preference",
-        message: `some of its settings stand in ${namePreset("preference", virtualMachineSpec["preference"])}`,
+        message: `some of its settings are defined in ${namePreset("preference", virtualMachineSpec["preference"])}`,
         remedy: "write them into the VirtualMachine itself, without spec.preference",
       }
     : undefined;
@@ -87,7 +87,7 @@ export function findPresetObstacle(virtualMachineSpec: Json): PresetObstacle | u
 /** The name is missing where KubeVirt finds it out from a volume. */
 const namePreset = (what: string, preset: unknown): string => `${what} ${readText(preset, "name") ?? "of a volume"}`;
 
-/** `enabled: false` switches off what stands there, as in `tpm`. */
+/** `enabled: false` counts as unset, as in `tpm`. */
 const isThere = (value: unknown): boolean =>
   value !== undefined &&
   value !== null &&
@@ -113,7 +113,7 @@ export const livenessProbe: GuestObstacle = {
   code: "LivenessProbe",
   severity: "refused",
   field: "spec.livenessProbe",
-  message: "both sides start paused, and KubeVirt refuses that together with a liveness probe",
+  message: "both replicas start paused, and KubeVirt refuses that together with a liveness probe",
   remedy: "remove livenessProbe; a readinessProbe may stay",
 };
 
@@ -133,8 +133,8 @@ function listMachineObstacles(domain: Json): readonly GuestObstacle[] {
       code: "RebootStaysInPlace",
       severity: "limited",
       field: "spec.domain.rebootPolicy",
-      message: "while the guest is protected, it reboots in its instance, as with the policy Reboot",
-      remedy: "leave out rebootPolicy; changes of the guest's spec take effect when its instances are made anew",
+      message: "while the VM is protected, it reboots within its VMI, as with the policy Reboot",
+      remedy: "remove rebootPolicy; changes to the VM's spec take effect when its VMIs are recreated",
     });
   }
   const efi = objectAt(objectAt(objectAt(domain, "firmware"), "bootloader"), "efi");
@@ -143,8 +143,8 @@ function listMachineObstacles(domain: Json): readonly GuestObstacle[] {
       code: "FirmwareVariablesElsewhere",
       severity: "limited",
       field: "spec.domain.firmware.bootloader.efi.persistent",
-      message: "the firmware's variables are on a volume of their own, which the other side does not have",
-      remedy: "leave out persistent; the variables then live as long as the guest runs, on whichever side",
+      message: "the firmware's variables are on a separate volume, which the other replica does not have",
+      remedy: "remove persistent; the variables then last as long as the VM runs, on either replica",
     });
   }
   return obstacles;
@@ -168,7 +168,7 @@ export const DEVICE_RULES: readonly DeviceRule[] = [
   {
     field: "clientPassthrough",
     code: "DeviceIsOfTheHost",
-    message: "a USB device of somebody's computer cannot follow to another host",
+    message: "a client's USB device cannot move to another host",
     remedy: "remove clientPassthrough",
   },
   {
@@ -180,7 +180,7 @@ export const DEVICE_RULES: readonly DeviceRule[] = [
   {
     field: "autoattachVSOCK",
     code: "DeviceWritesMemoryFromOutside",
-    message: "the kernel serves vsock and writes into the guest's memory, where nobody sees it",
+    message: "the kernel serves vsock, and its writes to guest memory cannot be tracked",
     remedy: "remove autoattachVSOCK",
   },
 ];
@@ -243,14 +243,14 @@ function findBindingRefusal(each: Json): Pick<GuestObstacle, "code" | "message" 
     return {
       code: "OutputCannotBeHeld",
       remedy: useBridge,
-      message: `${passt} is no tap, and only what leaves by a tap can be held back`,
+      message: `${passt} does not use a tap device, and only output through a tap can be buffered`,
     };
   }
   if (typeof plugin === "string" && !TAP_BINDINGS.includes(plugin)) {
     return {
       code: "OutputCannotBeHeld",
       remedy: useBridge,
-      message: `nothing is known of the binding ${plugin}; only what leaves by a tap can be held back`,
+      message: `the binding ${plugin} is unknown; only output through a tap can be buffered`,
     };
   }
   return undefined;
@@ -262,16 +262,16 @@ const POD_IMAGES = ["containerDisk", "emptyDisk"];
 const livesInPod = (kind: string): Pick<GuestObstacle, "code" | "severity" | "message" | "remedy"> => ({
   code: "DiskLivesInPod",
   severity: "limited",
-  message: `is a ${kind}: what the guest writes to it lives in the pods of the two sides, and is gone when both have ended`,
-  remedy: "put what must outlive the guest on a volume (persistentVolumeClaim or dataVolume)",
+  message: `is a ${kind}: its data is stored in the pods of the two replicas, and is lost when both have terminated`,
+  remedy: "put persistent data on a volume (persistentVolumeClaim or dataVolume)",
 });
 
 const notCopied: Omit<GuestObstacle, "field"> = {
   code: "DiskIsNotCopied",
   severity: "limited",
-  message: "is read-only and on a volume, so it is not copied: on the second side the guest reads zeros from it",
+  message: "is read-only and on a volume, so it is not copied: on the second replica the VM reads zeros from it",
   // A disk that became writable under protection could be copied from the side where it is empty, over the original.
-  remedy: "give it as a containerDisk, or remove it when the guest is done with it",
+  remedy: "attach it as a containerDisk, or remove it when the VM no longer needs it",
 };
 
 function listDiskObstacles(spec: Json): readonly GuestObstacle[] {
@@ -287,7 +287,7 @@ function listDiskObstacles(spec: Json): readonly GuestObstacle[] {
       return refuse("DeviceIsOfTheHost", "is a SCSI device of the host (lun)", "attach the volume as disk");
     }
     if (disk["shareable"] === true) {
-      return refuse("DiskIsShared", "is shared with other guests", "give this guest a disk of its own");
+      return refuse("DiskIsShared", "is shared with other VMs", "give this VM its own disk");
     }
     const found = findVolumeObstacle(volumes.get(name) ?? {}, isWrittenDisk(disk));
     return found === undefined ? [] : [{ ...found, field, message: `disk ${name} ${found.message}` }];
@@ -296,7 +296,7 @@ function listDiskObstacles(spec: Json): readonly GuestObstacle[] {
 
 /** Finds what is wrong with a disk because of its volume. */
 function findVolumeObstacle(volume: Json, isWritten: boolean): Omit<GuestObstacle, "field"> | undefined {
-  const onVolume = "put it on a volume (PVC) of each side";
+  const onVolume = "put it on a volume (PVC) of each replica";
   if (volume["hostDisk"] !== undefined) {
     return {
       code: "DeviceIsOfTheHost",
@@ -311,8 +311,8 @@ function findVolumeObstacle(volume: Json, isWritten: boolean): Omit<GuestObstacl
       code: "DiskIsPluggedIn",
       severity: "limited",
       message:
-        "is hotpluggable; while the guest is protected both sides have it as an ordinary disk, which cannot be unplugged",
-      remedy: "leave out hotpluggable, or unplug it before the guest is protected",
+        "is hotpluggable; while the VM is protected both replicas have it as an ordinary disk, which cannot be unplugged",
+      remedy: "remove hotpluggable, or unplug it before protecting the VM",
     };
   }
   if (!isWritten) {

@@ -6,7 +6,7 @@ import { assert } from "../lib/assert.ts";
 import { type GuestAssignment } from "../replication/core/assignment.ts";
 import { type GuestPairSpec, guestPairResource, parseGuestPair } from "./guest-pair.ts";
 
-describe("zod and the CRD take", () => {
+describe("zod and the CRD accept", () => {
   test.each(guestPairRows.taken)("$when", ({ object }) => {
     expectAccepted(guestPairResource, parseGuestPair, object);
   });
@@ -18,7 +18,7 @@ describe("zod and the CRD refuse", () => {
   });
 });
 
-describe("the CRD, which sees what was there before,", () => {
+describe("the CRD's transition rules:", () => {
   test.each(guestPairRows.changes)("$when", ({ before, after, refused }) => {
     expectChange(guestPairResource, { before: buildGuestPair(before), after: buildGuestPair(after), refused });
   });

@@ -1,5 +1,5 @@
 /**
- * GuestPair: a protected guest as its two agents need it. The operator writes the spec, each agent its own item of
+ * GuestPair: the agents' configuration of a protected guest. The operator writes the spec, each agent its own item of
  * status.sides, people only read it.
  *
  * From one spec both agents make their assignment (assignment.ts): `links` of the side with the agent's own node give
@@ -10,7 +10,7 @@
  *
  * That QEMU must be in a launcher pod whose uid is in the pair's notes (cluster/core/pair/launcher-pods.ts).
  *
- * Who runs the guest is in the quorum's record, never here: the operator may be late or gone. `roles` counts only against the
+ * The owner is stored in the quorum's record, never here: the operator may be late or gone. `roles` counts only against the
  * term of the record:
  *
  *   there is no record           roles.primary creates it, with term 1
@@ -19,7 +19,7 @@
  *
  * Status is written when something changed and every ten seconds at most, never per epoch. Agents apply it server-side, each
  * under a field manager of its own, so that neither takes away what the other wrote. There is no Ready for the pair as a
- * whole, for nobody sees the whole: that is the ProtectedVM's.
+ * whole, because no agent sees both sides; the ProtectedVM has that condition.
  */
 import { z } from "zod";
 import { parseInput } from "./checked-input.ts";
@@ -51,23 +51,23 @@ import { VMI_SHAPES } from "./vmi-contract.ts";
 const host = text(253, "a host name or address");
 const port = wholeNumber(1, 65_535);
 
-/** How the owner's agent and the peer's see the end of a pair. */
+/** Instructs both agents to maintain or end protection. */
 const intent = oneOf(["Protect", "Release"])
   .default("Protect")
   .describe(
-    "Protect: keep the guest on both sides. Release: end the protection. The owner goes on alone, packets of the " +
-      "guest leave at once, and the engines end; the QEMU of the owner is not touched.",
+    "Protect: maintain both replicas. Release: end protection. The owner continues alone, output is no longer " +
+      "buffered, and the engines exit; the owner's QEMU is not affected.",
   );
 
 const address = struct({ host: host.describe("The host name or IP address."), port: port.describe("The TCP port.") });
 
 export const ownQuorum = struct({
-  preferred: sequence(address, { min: 1, max: 4 }).describe("Replicas of the quorum that the guest began with."),
+  preferred: sequence(address, { min: 1, max: 4 }).describe("Replicas of the VM's initial quorum."),
   alternate: sequence(address, { max: 4 })
     .optional()
-    .describe("Replicas of a second quorum with its own store. The guest's record may be moved there."),
+    .describe("Replicas of a second quorum with its own store. The VM's record may be moved there."),
   inForce: oneOf(["preferred", "alternate"]).describe(
-    "Which of the two quorums should decide. The guest's record says which one does; the agents move the record while " +
+    "The desired active quorum. The VM's record determines the actual one; the agents move the record while " +
       "they reach both quorums.",
   ),
 });
@@ -76,33 +76,33 @@ const quorum = withTransitionRule(ownQuorum, {
   rule:
     "self.preferred == oldSelf.preferred && " +
     "(!has(oldSelf.alternate) || (has(self.alternate) && self.alternate == oldSelf.alternate))",
-  message: "cannot change, for the guest's record is there; only an alternate may be added",
-}).describe("Quorums for this guest, instead of the quorum of the installation.");
+  message: "cannot change, because it stores the VM's record; only an alternate may be added",
+}).describe("Quorums for this VM, instead of the quorum of the installation.");
 
 const specSide = struct({
-  node: shortName().describe("The node of this side, as the certificate of its agent names it."),
+  node: shortName().describe("The replica's node, as named in its agent's certificate."),
   vmi: struct({
     namespace: objectName().describe("The namespace of the VMI."),
     name: objectName().describe("The name of the VMI."),
-  }).describe("The VirtualMachineInstance of this side."),
+  }).describe("The VirtualMachineInstance of this replica."),
   links: sequence(
     struct({
-      name: shortName().describe("The link's name, the same on both sides."),
-      host: host.describe("The address of this side's node on the link."),
+      name: shortName().describe("The link's name, the same on both replicas."),
+      host: host.describe("The address of this replica's node on the link."),
     }),
     { min: 1, max: 8 },
-  ).describe("The replication links; the first one is preferred."),
+  ).describe("The replication links. The first link to connect carries the data until it fails."),
   uplinks: setOf(text(253), { max: 8 })
     .optional()
     .describe(
-      "The interfaces of the node over which clients reach the guest. Default: the uplinks in the configuration of the " +
+      "The interfaces of the node over which clients reach the VM. Default: the uplinks in the configuration of the " +
         "agent.",
     ),
   linkMiBPerSecond: measure()
     .optional()
     .describe(
-      "How much all replication links of the node carry together, in MiB per second, as the node's annotation declares. " +
-        "Guests that need more than their share are slowed down. Default: no guest is slowed down.",
+      "The total bandwidth of the node's replication links, in MiB per second, from the node's annotation. " +
+        "VMs that exceed their share are throttled. Default: no throttling.",
     ),
 });
 
@@ -113,10 +113,10 @@ const sides = withRule(
   anySides,
   {
     rule: "size(self) != 2 || self[0].links.map(link, link.name) == self[1].links.map(link, link.name)",
-    message: "must have the same links on both sides, in the same order",
+    message: "must have the same links on both replicas, in the same order",
   },
   (given) => areSame(given, ({ links }) => links.map(({ name }) => name)),
-).describe("The two sides of the guest. The order does not say which side runs the guest.");
+).describe("The two replicas of the VM. The order does not indicate which is the primary.");
 
 function areSame([one, other]: readonly SpecSide[], namesOf: (side: SpecSide) => readonly string[]): boolean {
   return one === undefined || other === undefined || namesOf(one).join("\n") === namesOf(other).join("\n");
@@ -124,26 +124,23 @@ function areSame([one, other]: readonly SpecSide[], namesOf: (side: SpecSide) =>
 
 const roles = withTransitionRule(
   struct({
-    term: wholeNumber(1, 2_147_483_647).describe("The term for which the roles are meant; 1 for a new guest."),
-    primary: shortName().describe("The node that should run the guest in that term; the other node has the standby."),
+    term: wholeNumber(1, 2_147_483_647).describe("The term to which the roles apply; 1 for a new VM."),
+    primary: shortName().describe("The node that should run the VM in that term; the other node has the standby."),
   }),
   {
     rule: "self.term > oldSelf.term || self == oldSelf",
     message: "must be meant for a later term than the roles before",
   },
-).describe("Which side should be the primary, in the operator's view. The quorum's record decides.");
+).describe("The primary that the operator requests. The quorum's record is authoritative.");
 
 const guest = withTransitionRule(
   withRule(
     shortName(),
-    { rule: "!self.endsWith('.sock')", message: "must not end in .sock, for it names a directory beside a socket" },
+    { rule: "!self.endsWith('.sock')", message: "must not end in .sock, because it names a directory beside a socket" },
     (name) => !name.endsWith(".sock"),
   ),
-  { rule: "self == oldSelf", message: "cannot change: it names the guest's record in the quorum" },
-).describe(
-  "The name of the guest for agents, engines and the quorum. It is unique in the cluster, and no other guest ever " +
-    "gets it again.",
-);
+  { rule: "self == oldSelf", message: "cannot change: it names the VM's record in the quorum" },
+).describe("The VM's name for agents, engines and the quorum. It is unique in the cluster and " + "never reused.");
 
 const anySpec = withRule(
   struct({
@@ -154,30 +151,27 @@ const anySpec = withRule(
     sides,
     intent,
     disks: setOf(text(253), { max: 64 }).describe(
-      "The disks of the guest that are copied, by their names in the VirtualMachineInstance. In QEMU the device is " +
-        "called ua-NAME.",
+      "The replicated disks, by their names in the VirtualMachineInstance. In QEMU the device is " + "called ua-NAME.",
     ),
     podDisks: setOf(text(253), { max: 64 })
       .optional()
       .describe(
-        "The disks that are in the guest's pod and not on a volume. They are converted to raw and made equally large on " +
-          "both sides.",
+        "The disks that are in the VM's pod and not on a volume. They are converted to raw and made equally large on " +
+          "both replicas.",
       ),
-    port: port.describe("The port on which the engines of this guest listen on every link."),
+    port: port.describe("The port on which the engines of this VM listen on every link."),
     checkpoint: checkpointContract,
     failover: struct({ detectionTimeoutMs: detectionTimeoutMs.default(DETECTION_MS.FaultTolerant) }).describe(
-      "How the loss of a side is noticed.",
+      "Failure detection settings.",
     ),
-    fullResync: text(253)
-      .optional()
-      .describe("Whenever this text changes, everything is copied to the standby once more."),
-    verify: text(253).optional().describe("Whenever this text changes, the standby is compared with the guest."),
+    fullResync: text(253).optional().describe("Any change of this value triggers a full resync."),
+    verify: text(253).optional().describe("Any change of this value triggers a verification of the standby."),
     recovery: pairRecovery.optional(),
     liveProtection: pairLiveProtection.optional(),
   }),
   {
     rule: "self.sides.exists(side, side.node == self.roles.primary)",
-    message: "must be the node of a side",
+    message: "must be the node of a replica",
     fieldPath: ".roles.primary",
   },
   (given) => given.sides.some(({ node }) => node === given.roles.primary),
@@ -185,12 +179,11 @@ const anySpec = withRule(
 
 const spec = withTransitionRule(anySpec, {
   rule: "has(self.quorum) == has(oldSelf.quorum)",
-  message: "must keep its quorum, for the guest's record is there",
-}).describe("What both agents need to know about the guest.");
+  message: "must keep its quorum, which stores the VM's record",
+}).describe("The VM's configuration for both agents.");
 
 export const guestState = oneOf(["Paused", "Asleep"]).describe(
-  "Why the guest stands still on the side that runs it: a person paused it, or it sleeps. Absent while the guest " +
-    "works.",
+  "Why the VM is not executing on its primary: a user paused it, or it is suspended. Absent while the VM " + "runs.",
 );
 
 const quantiles = struct({
@@ -200,13 +193,13 @@ const quantiles = struct({
 });
 
 const takeover = struct({
-  cause: text(1_024).describe("What had failed, as seen by this side."),
-  at: time().describe("When the guest went on."),
+  cause: text(1_024).describe("The failure, as observed by this replica."),
+  at: time().describe("When the VM resumed."),
   durationMs: counter()
     .optional()
-    .describe("How long the guest stood still, in milliseconds; absent if it was not measured."),
-  term: counter().describe("The term that began with the takeover."),
-  epoch: counter().describe("The checkpoint from which the guest went on."),
+    .describe("How long the VM was paused, in milliseconds; absent if it was not measured."),
+  term: counter().describe("The term that began with the failover."),
+  epoch: counter().describe("The checkpoint from which the VM resumed."),
 });
 
 const statusSide = struct({
@@ -220,36 +213,36 @@ const statusSide = struct({
     ),
   reportedAt: time().describe("When the agent wrote this report."),
   role: oneOf(["starting", "primary", "standby", "fenced", "ended", "released"]).describe(
-    "The present role of the side. Ended: the guest shut itself down. Released: the guest runs unprotected, as " +
-      "spec.intent asks.",
+    "The replica's current role. Ended: the guest OS shut down. Released: the VM runs unprotected, as " +
+      "spec.intent requests.",
   ),
   state: text(64).describe("The state within the role, such as protected or syncing."),
   guestState: guestState.optional(),
   term: counter().describe("The term of the quorum's record as last read; 0 before the first read."),
-  epoch: counter().describe("The newest checkpoint that this side took or received."),
+  epoch: counter().describe("The newest checkpoint that this replica took or received."),
   primaryNode: shortName().optional().describe("The owner in the quorum's record; absent before the first read."),
   wantedShape: oneOf(VMI_SHAPES)
     .optional()
     .describe(
-      "The form of QEMU that the agent waits for: one that runs the guest (primary), or one that waits for its state " +
+      "The kind of QEMU that the agent is waiting for: one that runs the VM (primary), or one that waits for its state " +
         "(standby). Absent while the agent has the QEMU that it needs.",
     ),
-  trouble: text(1_024).optional().describe("What prevents this side from working, with the remedy."),
+  trouble: text(1_024).optional().describe("The error that prevents this replica from working, with the fix."),
   syncPercent: measure().max(100).describe("How much of memory and disks the standby has, in percent."),
   resync: struct({
     leftBytes: counter().describe("How many bytes of memory and disks are still to be copied."),
-    secondsLeft: counter().optional().describe("How long the rest will take; absent while that is unknown."),
+    secondsLeft: counter().optional().describe("The estimated time remaining; absent while that is unknown."),
   })
     .optional()
-    .describe("The copy to the standby that is under way; absent while there is none."),
+    .describe("The resync in progress, if any."),
   lagMs: measure()
     .optional()
     .describe(
       "The age of the newest state that the standby has acknowledged, in milliseconds; absent while there is none.",
     ),
   outputMode: oneOf(["open", "held", "closed", "leased"]).describe(
-    "What happens to packets of the guest. Open: they leave at once. Held: they wait for the standby. Closed: they " +
-      "are dropped. Leased: they leave at once, until a time that is prolonged again and again.",
+    "The handling of the VM's outgoing packets. Open: sent immediately. Held: buffered until the standby acknowledges. " +
+      "Closed: dropped. Leased: sent immediately while a periodically renewed lease is valid.",
   ),
   // Never add a value: agents and operators of earlier releases reject a whole GuestPair for one that they do not know.
   tracker: oneOf(["userfaultfd", "softDirty", "comparison", "none"]).describe(
@@ -303,30 +296,27 @@ const statusSide = struct({
     { max: 2 },
   )
     .optional()
-    .describe("The quorums of the guest as this side sees them, with the time that a request takes, in milliseconds."),
+    .describe("The VM's quorums as seen by this replica, with their latency in milliseconds."),
   checkpoint: struct({
     perSecond: measure().describe("The checkpoint rate."),
     pause: quantiles.describe("How long a checkpoint pauses the VM."),
     dirtyPagesP50: measure().describe("The median number of dirty pages per checkpoint."),
   })
     .optional()
-    .describe("Figures of the last checkpoints; absent on a side that takes none."),
+    .describe("Metrics of recent checkpoints; absent on a replica that takes none."),
   addedLatency: quantiles
     .optional()
-    .describe("How long packets of the guest are held back; absent on a side that holds none."),
+    .describe("How long the VM's output is buffered; absent on a replica that buffers none."),
   traffic: struct({
     mibPerSecond: measure().describe(
-      "How much the guest's engine sends over the links, in MiB per second, averaged over ten seconds.",
+      "How much the VM's engine sends over the links, in MiB per second, averaged over ten seconds.",
     ),
     nodePeakMiBPerSecond: measure().describe(
       "The most that all engines of the node have sent together, in MiB per second.",
     ),
     heldToMiBPerSecond: measure()
       .optional()
-      .describe(
-        "The guest's share of the links, in MiB per second, while the guest needs more and is slowed down; absent " +
-          "otherwise.",
-      ),
+      .describe("The VM's bandwidth share, in MiB per second, while the VM is throttled to it; absent " + "otherwise."),
   })
     .optional()
     .describe("The traffic on the links; absent before the first measurement."),
@@ -337,21 +327,23 @@ const statusSide = struct({
     term: counter().describe("The quorum term of the override."),
   })
     .optional()
-    .describe("The last time that a person decided which node owns the guest, from the quorum's record."),
+    .describe("The last manual override of the VM's owner, from the quorum's record."),
   verification: verification
     .optional()
-    .describe("The comparison of this side's standby with the guest; absent if there was none."),
-  takeoversCount: counter().describe("How often this side took over."),
-  lastTakeover: takeover.optional().describe("The last takeover by this side."),
+    .describe("The verification of this replica's standby; absent if there was none."),
+  takeoversCount: counter().describe("The number of failovers to this replica."),
+  lastTakeover: takeover.optional().describe("The last failover to this replica."),
   faults: sequence(seenFault, { max: 16 })
     .optional()
-    .describe("Faults of the guest's sides that this agent has seen, the latest first."),
+    .describe("Faults of the VM's replicas that this agent has seen, the latest first."),
   hardwareFaults: hardwareFaultsOf(1)
     .optional()
-    .describe("Parts of this node's hardware that are not well, the gravest first; absent while there are none."),
+    .describe("This node's hardware faults, the most severe first; absent while there are none."),
   courier: courierStatus.optional(),
   liveProtection: sideLiveProtection.optional(),
-  conditions: listByKey(condition, "type", { max: 16 }).describe(`What it found: ${GUEST_CONDITION_TYPES.join(", ")}.`),
+  conditions: listByKey(condition, "type", { max: 16 }).describe(
+    `Condition types: ${GUEST_CONDITION_TYPES.join(", ")}.`,
+  ),
 });
 
 const status = struct({
@@ -366,7 +358,7 @@ export type GuestPair = z.output<typeof guestPairObject>;
 export type GuestPairSpec = z.output<typeof spec>;
 export type GuestPairStatus = z.output<typeof status>;
 
-/** A GuestPair with its defaults; `subject` says where it comes from. Throws InputFailure with every mistake. */
+/** Parses a GuestPair and applies defaults; `subject` names its source. Throws InputFailure with all errors. */
 export function parseGuestPair(value: unknown, subject: string): GuestPair {
   return parseInput(guestPairObject, value, subject);
 }
@@ -379,12 +371,12 @@ export const guestPairResource: CustomResource = {
   shortNames: ["gpair"],
   categories: ["twinrun"],
   scope: "Namespaced",
-  description: "What the two agents of a protected guest need to know. Twinrun writes it; people do not.",
+  description: "The configuration for the two agents of a protected VM. Managed by Twinrun; do not edit.",
   spec,
   status,
   columns: [
-    { name: "Guest", type: "string", description: "Name of the guest.", jsonPath: ".spec.guest" },
-    { name: "Primary", type: "string", description: "Node that runs the guest.", jsonPath: ofRole("primary", "node") },
+    { name: "Guest", type: "string", description: "Name of the VM.", jsonPath: ".spec.guest" },
+    { name: "Primary", type: "string", description: "Node that runs the VM.", jsonPath: ofRole("primary", "node") },
     { name: "State", type: "string", description: "State of the primary.", jsonPath: ofRole("primary", "state") },
     { name: "Term", type: "integer", description: "Term of the primary.", jsonPath: ofRole("primary", "term") },
     { name: "Standby", type: "string", description: "Node that can take over.", jsonPath: ofRole("standby", "node") },

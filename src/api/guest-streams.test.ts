@@ -5,7 +5,7 @@ const base = "/apis/subresources.twinrun.dev/v1alpha1/namespaces/shop/protectedv
 const parse = (path: string, query: Readonly<Record<string, string>> = {}): unknown =>
   parseStreamRequest(path, new Map(Object.entries(query)));
 
-test("a request names a guest and one of its streams; nobody is thrown out unasked", () => {
+test("a request names a guest and one of its streams; an existing session is preserved by default", () => {
   const request = { kind: "screen", namespace: "shop", name: "web", takesOver: false, session: undefined };
   expect(parse(`${base}/web/screen`)).toEqual({ tag: "stream", request });
   expect(parse(`${base}/web/serial`, { preserveSession: "false", session: "0a1b2c3d" })).toEqual({
@@ -34,7 +34,7 @@ test("a wrong query is refused by the name of its field", () => {
   });
 });
 
-test("a client comes again by itself only where that throws out nobody", () => {
+test("a client reconnects automatically only if that disconnects no other user", () => {
   expect([4001, 1001, 1006, 1011, 4002, 4003].map(decideReturn)).toEqual([
     "atOnce",
     "atOnce",

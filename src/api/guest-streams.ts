@@ -1,5 +1,5 @@
 /**
- * The screen and the serial line of a protected guest: subresources of its ProtectedVM, which the operator serves as an aggregated
+ * VNC and serial consoles of a protected guest: subresources of its ProtectedVM, which the operator serves as an aggregated
  * API. A client opens them at the API server with a WebSocket:
  *
  *   GET /apis/subresources.twinrun.dev/v1alpha1/namespaces/NAMESPACE/protectedvms/NAME/{screen,serial}
@@ -7,7 +7,7 @@
  *       ?session=ID               the same for every connection of one window, which therefore never waits for itself
  *
  * Binary messages are bytes of the stream (RFB for the screen), cut anywhere. Text messages come from the server and on the serial
- * line only: a sentence for the person. The close code says whether to come again, see {@link STREAM_CLOSES}.
+ * console only: a message for the user. The close code determines whether to reconnect, see {@link STREAM_CLOSES}.
  *
  * The group is not that of ProtectedVMs, because the API server serves a version of a group from one place only.
  */
@@ -28,14 +28,14 @@ export const STREAM_CLOSES = {
   broken: 1011,
   /** The guest has changed sides: connect again at once. */
   moved: 4001,
-  /** Somebody else has the stream now: do not connect again unasked. */
+  /** Another user has taken over the stream: do not reconnect automatically. */
   takenOver: 4002,
-  /** The user has lost the right. */
+  /** The user has lost permission. */
   forbidden: 4003,
 } as const;
 export type StreamClose = keyof typeof STREAM_CLOSES;
 
-/** Whether a client connects again after this close code: at once, after a pause that becomes longer, or only when it is asked to. */
+/** Returns the reconnect policy for a close code: immediately, with backoff, or only on request. */
 export function decideReturn(code: number): "atOnce" | "later" | "never" {
   switch (code) {
     case STREAM_CLOSES.moved:

@@ -1,16 +1,16 @@
 /**
- * The guest a ProtectedVM brings along: the part of KubeVirt's VirtualMachine spec that Twinrun uses, under the same names, so
- * that an existing manifest can be pasted. (`runStrategy` is not among them: Twinrun decides when which side runs.)
+ * Inline VM template of a ProtectedVM: the part of KubeVirt's VirtualMachine spec that Twinrun uses, under the same
+ * names, so that an existing manifest can be pasted. (`runStrategy` is omitted: Twinrun decides when each side runs.)
  *
- * KubeVirt's own validation is the judge of a VirtualMachineInstance. Named here is only what no guest can keep under
- * protection and what can be seen in the template; the rest is found when the guest is made (StalledReason NotProtectable).
+ * KubeVirt validates the VMI. This schema rejects only settings that are visible in the template and can never be
+ * protected; others are detected when the guest is created (StalledReason NotProtectable).
  */
 import type { z } from "zod";
 import { sequence, struct, textMap } from "./fields.ts";
 import { DEVICE_RULES, livenessProbe as livenessObstacle } from "./guest-obstacles.ts";
 import { openObject, withRule } from "./structural.ts";
 
-/** Devices of which there must be none; a list, so that an empty one may stand there. */
+/** Unsupported devices. An empty list is allowed. */
 const deviceList = sequence(openObject({}), { max: 64 }).optional();
 
 type DeviceLists = Readonly<Record<string, unknown>>;
@@ -40,7 +40,7 @@ const devices = DEVICE_RULES.filter(({ field }) => field in anyDevices.shape).re
 const instanceSpec = withRule(
   openObject({
     domain: openObject({ devices: devices.optional().describe("The VM's devices, as in KubeVirt.") }).describe(
-      "Processors, memory and devices.",
+      "CPUs, memory and devices.",
     ),
     livenessProbe: openObject({}).optional().describe("Not supported; must be omitted."),
   }),
@@ -56,9 +56,7 @@ export const guestTemplate = struct({
   spec: struct({
     dataVolumeTemplates: sequence(openObject({}), { max: 64 })
       .default([])
-      .describe(
-        "Volumes that are made for the guest. They are filled on the first side; the other side receives a copy.",
-      ),
+      .describe("Volumes to create for the VM. They are populated on the first replica; the other receives a copy."),
     template: struct({
       metadata: openObject({
         labels: textMap(64, 63).optional().describe("The labels of the VMI."),
@@ -67,6 +65,6 @@ export const guestTemplate = struct({
         .optional()
         .describe("Labels and annotations of both VirtualMachineInstances."),
       spec: instanceSpec.describe("The spec of a VirtualMachineInstance."),
-    }).describe("The VirtualMachineInstance. It is made twice, once for each side."),
+    }).describe("The VirtualMachineInstance template. One VMI is created for each replica."),
   }).describe("The part of a VirtualMachine's spec that Twinrun uses."),
 });

@@ -1,8 +1,8 @@
 /**
- * A part of a server that is not well, as it stands in the status of GuestPairs and of ProtectedVMs.
+ * Hardware faults in the status of GuestPairs and ProtectedVMs.
  *
- * Such faults have a list of their own beside `faults`. An agent or operator of an earlier release refuses a whole object for one
- * component that it does not know, and passes over a field that it does not know.
+ * They are listed separately from `faults`, because an agent or operator of an earlier release rejects the entire
+ * object for an unknown component, but ignores an unknown field.
  */
 import { z } from "zod";
 import { sequence, shortName, struct, text, time } from "./fields.ts";
@@ -11,7 +11,7 @@ import { sequence, shortName, struct, text, time } from "./fields.ts";
 export const HARDWARE_POLICIES = ["Report", "Move"] as const;
 export type HardwarePolicy = (typeof HARDWARE_POLICIES)[number];
 
-/** Of one node. */
+/** Limit per node. */
 export const HARDWARE_FAULTS_MAX = 16;
 
 const hardwareFault = struct({
@@ -19,13 +19,13 @@ const hardwareFault = struct({
   part: text(253).describe("The part as KIND/NAME, with @SLOT where Linux knows the slot."),
   code: text(64)
     .regex(/^[A-Z][A-Za-z0-9]*$/, "a code in PascalCase")
-    .describe("What is wrong, for programs."),
+    .describe("The machine-readable fault code."),
   predictsLoss: z
     .boolean("true or false")
-    .describe("Whether the fault predicts the loss of the node or of its data. If not, it only needs a person."),
-  message: text(1_024).describe("What was seen, for people."),
+    .describe("Whether the fault predicts the loss of the node or of its data. If not, it only needs attention."),
+  message: text(1_024).describe("A human-readable description of the fault."),
   since: time().describe("When the fault began."),
-  remedy: text(1_024).describe("What a person should do."),
+  remedy: text(1_024).describe("The recommended user action."),
 });
 
 export type HardwareFault = z.output<typeof hardwareFault>;

@@ -1,13 +1,13 @@
 /**
- * A VirtualMachineInstance's spec with what KubeVirt adds when the instance is made (pkg/defaults). A spec is judged and copied with
- * it: a volume that no disk names is attached all the same.
+ * KubeVirt's defaults for a new VMI (pkg/defaults). They are applied before a spec is validated or copied,
+ * because a volume that no disk names is still attached.
  *
  * One difference: KubeVirt gives a VM without interfaces the bridge binding by default, which cannot follow a failover. Here it gets
  * masquerade.
  */
 import { type Json, mergeJson, readObject, readObjects } from "../lib/json-merge.ts";
 
-/** Completing a spec twice changes nothing. */
+/** Idempotent. */
 export function completeInstance(spec: Json): Json {
   const devices = readObject(spec, "domain", "devices");
   const [disks, interfaces, networks] = [

@@ -1,4 +1,4 @@
-/** Protection of a VirtualMachine that runs, without a restart, as it stands in GuestPairs and ProtectedVMs. */
+/** Schemas for live protection (protecting a running VirtualMachine without a restart) in GuestPairs and ProtectedVMs. */
 import { z } from "zod";
 import { STAY_REASONS } from "../lib/stay-reasons.ts";
 import { counter, measure, oneOf, shortName, struct, text, time, wholeNumber } from "./fields.ts";
@@ -11,51 +11,51 @@ export const MAX_PAUSE_MS_MAX = 60_000;
 const maxPauseMs = wholeNumber(10, MAX_PAUSE_MS_MAX)
   .default(MAX_PAUSE_MS_DEFAULT)
   .describe(
-    "The longest time in milliseconds that sending the rest of the memory may take while the guest stands still for the " +
-      "switch. A guest that changes much memory needs more.",
+    "The maximum time in milliseconds for sending the remaining memory while the VM is paused for the " +
+      "switch. A VM with a high dirty rate needs more.",
   );
 
 const attempt = text(63);
 
 export const pairLiveProtection = struct({
-  attempt: attempt.describe("Whenever this text changes, the migration is tried anew."),
-  sourceNode: shortName().describe("The side whose VirtualMachineInstance runs the guest without Twinrun's hook."),
+  attempt: attempt.describe("Any change of this value starts a new migration attempt."),
+  sourceNode: shortName().describe("The replica whose VirtualMachineInstance runs the VM without Twinrun's hook."),
   maxPauseMs,
   calledOff: z
     .boolean("true or false")
     .optional()
-    .describe("Whether the guest is to stay where it is, unless the quorum has given it to the other side already."),
+    .describe("Cancels the migration, unless the quorum has already made the target the owner."),
 }).describe(
-  "Present while the guest migrates from an ordinary instance to the other side. No engine runs on a side until that " +
-    "side reports Moved, or this field is gone.",
+  "Present while the VM migrates from an unprotected VMI to the other replica. No engine runs on a replica until that " +
+    "replica reports Moved, or this field is gone.",
 );
 
 export const sideLiveProtection = struct({
   attempt: attempt.describe("The attempt that the report is about."),
   phase: oneOf(["Waiting", "Disks", "Memory", "Switch", "Moved", "Stayed"]).describe(
-    "How far the migration is. It ends with Moved or Stayed.",
+    "The phase of the migration. It ends with Moved or Stayed.",
   ),
-  reason: oneOf(STAY_REASONS).optional().describe("Why the guest stayed in its ordinary instance."),
-  message: text(1_024).optional().describe("What is waited for, or why the guest stayed."),
+  reason: oneOf(STAY_REASONS).optional().describe("Why the VM stayed in its original VMI."),
+  message: text(1_024).optional().describe("What the migration is waiting for, or why it failed."),
   machine: text(RUNNING_MACHINE_TEXT_MAX)
     .optional()
-    .describe("The processor and the devices of the machine as it runs. The other side's instance is made to match."),
-  percent: measure().max(100).optional().describe("How much of disks and memory the other side has, in percent."),
+    .describe("The CPU and devices of the running VM. The target VMI is created to match."),
+  percent: measure().max(100).optional().describe("How much of disks and memory the other replica has, in percent."),
   leftBytes: counter().optional().describe("How many bytes of disks and memory are still to be copied."),
-  secondsLeft: counter().optional().describe("How long the rest will take; absent while that is unknown."),
-  pauseMs: counter().optional().describe("How long the guest stood still in the switch, in milliseconds."),
+  secondsLeft: counter().optional().describe("The estimated time remaining; absent while that is unknown."),
+  pauseMs: counter().optional().describe("How long the VM was paused for the switch, in milliseconds."),
   neededPauseMs: counter()
     .optional()
-    .describe("The pause, in milliseconds, in which the memory of a guest that is too busy could have been sent."),
-}).describe("The migration of the guest from an ordinary instance, as this side sees it.");
+    .describe("The pause, in milliseconds, in which the memory of a VM that is too busy could have been sent."),
+}).describe("The migration of the VM from an unprotected VMI, as this replica sees it.");
 
 export type SideLiveProtection = z.output<typeof sideLiveProtection>;
 
 export const liveProtection = struct({ maxPauseMs }).describe(
-  "How a VirtualMachine that runs is brought under protection without a restart: it migrates to the second node.",
+  "Settings for protecting a running VirtualMachine without a restart, by migrating it to the second node.",
 );
 
-/** Why the operator does not begin a migration, or gives it up. */
+/** Reasons for which the operator refuses or aborts a migration. */
 const REFUSAL_REASONS = [
   /** The guest's address or its connections belong to its pod. */
   "PodNetwork",
@@ -63,7 +63,7 @@ const REFUSAL_REASONS = [
   "InstanceDiffers",
   /** The guest is paused. */
   "GuestPaused",
-  /** No second node can be the machine that runs. */
+  /** No second node supports the running VM's CPU model and machine type. */
   "NoTargetNode",
   /** The second node would start an earlier QEMU than the one that runs the guest. */
   "LauncherOlder",
@@ -83,30 +83,30 @@ export type LiveProtectionReason = (typeof LIVE_PROTECTION_REASONS)[number];
 
 export const liveProtectionStatus = struct({
   phase: oneOf(["Preparing", "Disks", "Memory", "Switch", "Moved", "Refused"]).describe(
-    "Preparing: the second node is made ready. Disks, Memory: these are copied while the guest runs. Switch: the guest " +
-      "stands still and changes its node. Moved: it runs under Twinrun. Refused: it runs as before, unprotected.",
+    "Preparing: the second node is being prepared. Disks, Memory: these are copied while the VM runs. Switch: the VM " +
+      "is paused and changes nodes. Moved: it runs under Twinrun. Refused: it runs as before, unprotected.",
   ),
-  sourceNode: shortName().optional().describe("The node on which the guest ran when the migration began."),
-  targetNode: shortName().optional().describe("The node to which the guest migrates."),
+  sourceNode: shortName().optional().describe("The node on which the VM ran when the migration began."),
+  targetNode: shortName().optional().describe("The node to which the VM migrates."),
   attempt: counter().optional().describe("The number of the attempt, from 1; absent before the first one."),
   percent: measure().max(100).optional().describe("How much of disks and memory the second node has, in percent."),
   leftBytes: counter().optional().describe("How many bytes of disks and memory are still to be copied."),
-  secondsLeft: counter().optional().describe("How long the rest will take; absent while that is unknown."),
+  secondsLeft: counter().optional().describe("The estimated time remaining; absent while that is unknown."),
   pauseMs: counter()
     .optional()
-    .describe("With Moved: how long the guest stood still, in milliseconds; absent if it could not be measured."),
+    .describe("With Moved: how long the VM was paused, in milliseconds; absent if it could not be measured."),
   neededPauseMs: counter()
     .optional()
-    .describe("With MemoryTooBusy: a value of spec.liveProtection.maxPauseMs with which the guest could have moved."),
+    .describe("With MemoryTooBusy: a value of spec.liveProtection.maxPauseMs with which the VM could have moved."),
   reason: oneOf(LIVE_PROTECTION_REASONS)
     .optional()
-    .describe("With Refused: why the guest cannot be protected without a restart."),
-  message: text(2_048).optional().describe("What is waited for, or why the guest stayed."),
+    .describe("With Refused: why the VM cannot be protected without a restart."),
+  message: text(2_048).optional().describe("What the migration is waiting for, or why it failed."),
   since: time().optional().describe("When this phase began."),
-  instanceUid: text(63).optional().describe("The uid of the VirtualMachineInstance that this is about."),
+  instanceUid: text(63).optional().describe("The UID of the source VirtualMachineInstance."),
   generation: counter()
     .optional()
     .describe("With Refused: the metadata.generation that was refused. After a change of the spec it is tried again."),
-}).describe("The protection of a VirtualMachine that ran already; absent if the guest was started under protection.");
+}).describe("The status of live protection; absent if the VM was started under protection.");
 
 export type LiveProtectionStatus = z.output<typeof liveProtectionStatus>;

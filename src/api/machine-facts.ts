@@ -1,5 +1,5 @@
 /**
- * The allowlist of what is told of a machine that runs: those parts of a libvirt domain that the guest sees, and on which the
+ * Allowlist for the description of a running VM: those parts of a libvirt domain that the guest sees, and on which the
  * state of its QEMU depends. Nothing in it names a file, a socket, a device of the host or an argument of QEMU.
  *
  * Left out, because a QEMU loads the state whatever they are: SMBIOS, the boot order and the sleep states (the firmware has read
@@ -9,12 +9,14 @@
 /** An element of a domain: its attributes as `@name`, its text as `#text`, and its children by their name. */
 export type MachineFacts = { readonly [name: string]: string | readonly MachineFacts[] };
 
-/** Which facts of an element are told. */
+/** The allowed facts of one element. */
 export type FactRule = {
   /** Attributes as `@name`, and `#text`. */
   readonly values: readonly string[];
   readonly children: ReadonlyMap<string, FactRule>;
-  /** Paths of the facts that tell the element from its siblings, such as `alias/@name`. Equal ones go by their order. */
+  /**
+   * Paths of the facts that distinguish the element from its siblings, such as `alias/@name`. Ties are matched in order.
+   */
   readonly identity: readonly string[];
   /**
    * What the hook does if only one of the two machines has the element. `copied`: it adds or removes the element. `shared`: the
@@ -117,10 +119,10 @@ const DEVICES = rule("", {
   hub: device("@type"),
 });
 
-/** Children of `devices` that are ends in the pod of other devices, and no devices of the guest. */
+/** Children of `devices` that are pod-side backends of other devices, not guest devices. */
 export const BACKEND_ELEMENTS: readonly string[] = ["emulator", "graphics", "audio", "console"];
 
-/** KubeVirt leaves room for more sockets and more memory by default, which shows in `vcpus`, `maxMemory` and a NUMA cell. */
+/** KubeVirt allows hotplug of more sockets and more memory by default, which shows in `vcpus`, `maxMemory` and a NUMA cell. */
 export const DOMAIN_FACTS = rule("", {
   os: shared(rule("", { type: shared(rule("@arch @machine")) })),
   memory: SIZE,

@@ -1,4 +1,4 @@
-/** `status.monitoring` of a ProtectedVM: how its services answer, why they are slow, and what the guest has used day by day. */
+/** `status.monitoring` of a ProtectedVM: probe results, causes of slowdowns, and daily resource usage. */
 import { type z } from "zod";
 import {
   counter,
@@ -15,21 +15,21 @@ import {
 } from "./fields.ts";
 import { DEPENDENCIES_MAX, PROBES_MAX } from "./monitoring.ts";
 
-/** Where a request can lose time, from the client downwards. docs/guides/monitoring/probes.md explains each. */
+/** Sources of latency, from the client downwards. docs/guides/monitoring/probes.md explains each. */
 export const LAYERS = [
   /** The network between the clients and the guest's node. */
   "ClientLink",
-  /** Something that the guest asks in order to answer. */
+  /** A service that the guest depends on. */
   "Dependency",
-  /** The guest's own work keeps its processors busy. */
+  /** The guest's own work keeps its vCPUs busy. */
   "GuestLoad",
   /** Checkpoints are long because the guest changes much memory. */
   "GuestMemory",
-  /** The guest has used up its own limit of processor time. */
+  /** The guest is throttled by its CPU limit. */
   "ProcessorLimit",
-  /** Other work has the processors of the guest's node. */
+  /** Other workloads occupy the node's CPUs. */
   "NodeProcessor",
-  /** Checkpoints are long because the engine waits for a processor. */
+  /** Checkpoints are long because the engine waits for a CPU. */
   "Engine",
   /** A volume on the node that runs the guest. */
   "Disk",
@@ -37,7 +37,7 @@ export const LAYERS = [
   "StandbyDisk",
   /** The link that carries checkpoints. */
   "ReplicationLink",
-  /** A whole copy to a standby, of this guest or of a neighbour. */
+  /** A full copy to a standby, of this guest or of a neighbour. */
   "Resync",
 ] as const;
 export type Layer = (typeof LAYERS)[number];
@@ -50,24 +50,21 @@ const serviceState = oneOf(["Met", "Slow", "Failing", "Unknown"]);
 const probeStatus = struct({
   name: shortName().describe("The name of the probe."),
   state: serviceState.describe(
-    "Met: it answers in time. Slow: too late. Failing: wrongly or not at all. Unknown: not measured.",
+    "Met: responds in time. Slow: responds too late. Failing: responds incorrectly or not at all. Unknown: not measured.",
   ),
   latencyMs: measure().optional().describe("The mean time of the last requests, in milliseconds."),
   healthyMs: measure().optional().describe("The same in the last healthy window; absent if there was none."),
-  withinPercent: measure()
-    .max(100)
-    .optional()
-    .describe("How many of the recent requests met the objective, in percent."),
+  withinPercent: measure().max(100).optional().describe("The percentage of recent requests that met the SLO."),
   roundTripsCount: counter()
     .optional()
     .describe("The round trips of one request. In FaultTolerant each of them waits for a checkpoint."),
-  trouble: text(512).optional().describe("Why the probe fails or is not measured, with the remedy."),
+  trouble: text(512).optional().describe("Why the probe fails or is not measured, with the fix."),
 });
 
 const share = struct({
-  layer: oneOf(LAYERS).describe("Where the time is lost."),
+  layer: oneOf(LAYERS).describe("The source of the latency."),
   ms: measure().describe("The layer's part of the extra time, in milliseconds."),
-  subject: text(512).optional().describe("Which one it is, such as: volume orders-data on node-a."),
+  subject: text(512).optional().describe("The affected resource, such as: volume orders-data on node-a."),
 });
 
 const slowdown = struct({
@@ -85,39 +82,35 @@ const slowdown = struct({
     "What each layer explains, the largest part first.",
   ),
   unexplainedMs: measure().describe("What no layer explains, in milliseconds."),
-  unmeasured: setOf(oneOf(LAYERS), { max: LAYERS.length }).optional().describe("Layers whose figures are missing."),
-  says: text(1_024).describe("The finding in sentences."),
+  unmeasured: setOf(oneOf(LAYERS), { max: LAYERS.length }).optional().describe("Layers whose metrics are missing."),
+  says: text(1_024).describe("A human-readable diagnosis."),
   changes: sequence(text(256), { max: 4 })
     .optional()
     .describe("What changed within a minute of the onset. These are facts, not causes."),
   remedy: struct({
-    says: text(512).describe("What helps, or why the obvious does not."),
+    says: text(512).describe("The recommended action, or why the obvious one would not help."),
     command: text(512).optional().describe("The command that does it."),
   })
     .optional()
-    .describe("What to do."),
+    .describe("The recommended fix."),
 });
 
 const dependencyStatus = struct({
-  kind: oneOf(["ProtectedVM", "Service"]).describe("What sort of object it is."),
+  kind: oneOf(["ProtectedVM", "Service"]).describe("The kind of the object."),
   name: objectName().describe("Its name."),
-  state: serviceState.describe("How it answers."),
+  state: serviceState.describe("The state of the dependency."),
   latencyMs: measure().optional().describe("The mean time of its last requests, in milliseconds."),
-  trouble: text(512).optional().describe("Why it fails or is not measured, with the remedy."),
+  trouble: text(512).optional().describe("Why it fails or is not measured, with the fix."),
 });
 
 const usageDay = struct({
   day: text(10).describe("The day in UTC, such as 2026-01-31."),
-  minutesCount: counter().describe("For how many minutes of the day the guest was measured."),
-  vcpusCount: counter().describe("The guest's virtual processors."),
-  limitCores: measure()
-    .optional()
-    .describe("How many processors the guest's own limit allows; absent without a limit."),
-  busiestHourVcpus: measure().describe(
-    "How many virtual processors the guest wanted in its busiest hour, 99th percentile.",
-  ),
-  busySeconds: counter().describe("How long its virtual processors ran, together."),
-  throttledSeconds: counter().describe("How long the guest waited because its own limit was used up."),
+  minutesCount: counter().describe("For how many minutes of the day the VM was measured."),
+  vcpusCount: counter().describe("The number of vCPUs."),
+  limitCores: measure().optional().describe("The VM's CPU limit, in cores; absent without a limit."),
+  busiestHourVcpus: measure().describe("The 99th percentile of vCPU demand in the VM's busiest hour."),
+  busySeconds: counter().describe("The total run time of all vCPUs."),
+  throttledSeconds: counter().describe("How long the VM was throttled by its CPU limit."),
   slowdowns: listByKey(
     struct({ layer: oneOf(LAYERS).describe("The cause."), count: counter().describe("How many slowdowns it caused.") }),
     "layer",
@@ -127,24 +120,26 @@ const usageDay = struct({
     .describe("The slowdowns of the day by their causes."),
   heldOverObjectiveMinutes: counter()
     .optional()
-    .describe("For how many minutes an objective was missed that would have been met had no output been held."),
+    .describe("The minutes in which an SLO was missed only because of output buffering."),
 });
 
 export const monitoringStatus = struct({
-  at: time().describe("When these figures were taken."),
+  at: time().describe("When these metrics were collected."),
   target: struct({
-    network: text(253).describe("The guest's network, by its name in the VirtualMachine."),
-    address: text(45).describe("The last known address of the guest in that network."),
+    network: text(253).describe("The VM's network, by its name in the VirtualMachine."),
+    address: text(45).describe("The last known address of the VM in that network."),
   })
     .optional()
-    .describe("Where the probes go; absent while no address is known."),
-  probes: listByKey(probeStatus, "name", { max: PROBES_MAX }).describe("How each probe is answered."),
-  slowdown: slowdown.optional().describe("The slowdown that lasts, or else the last one; absent if there was none."),
-  dependencies: sequence(dependencyStatus, { max: DEPENDENCIES_MAX }).optional().describe("What dependsOn names."),
+    .describe("The target of the probes; absent while no address is known."),
+  probes: listByKey(probeStatus, "name", { max: PROBES_MAX }).describe("The result of each probe."),
+  slowdown: slowdown.optional().describe("The current or most recent slowdown; absent if there was none."),
+  dependencies: sequence(dependencyStatus, { max: DEPENDENCIES_MAX })
+    .optional()
+    .describe("The state of each entry of dependsOn."),
   usage: listByKey(usageDay, "day", { max: USAGE_DAYS_MAX })
     .optional()
-    .describe("What the guest has used, the latest day first; kubectl twinrun advise reads it."),
-}).describe("What the probes of spec.monitoring found, written every ten seconds at most; absent without probes.");
+    .describe("Daily resource usage, the latest day first; kubectl twinrun advise reads it."),
+}).describe("The results of spec.monitoring, updated at most every ten seconds; absent without probes.");
 
 export type MonitoringStatus = z.output<typeof monitoringStatus>;
 export type ProbeStatus = z.output<typeof probeStatus>;

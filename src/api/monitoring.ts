@@ -1,8 +1,8 @@
 /**
- * `spec.monitoring` of a ProtectedVM: what is asked of the guest's services, how soon they have to answer, and what they depend on.
+ * `spec.monitoring` of a ProtectedVM: probes of the guest's services, their SLOs and their dependencies.
  *
- * A probe names a port and never an address. The address is the guest's own, from its instance, so that nobody can make Twinrun ask
- * another computer.
+ * A probe names a port, never an address. The address comes from the guest's VMI, so that nobody can direct probes at
+ * another host.
  */
 import { z } from "zod";
 import { listByKey, objectName, sequence, shortName, struct, text, wholeNumber } from "./fields.ts";
@@ -29,7 +29,7 @@ const lineExchange = {
     .describe(
       "A line that is sent with a line feed; the probe ends with the next line that comes back. Default: none.",
     ),
-  expect: text(256).optional().describe("A text that the line of the server must contain. Default: any line is right."),
+  expect: text(256).optional().describe("A string that the response line must contain. Default: any line is accepted."),
 };
 
 const serverName = hostName()
@@ -41,14 +41,12 @@ const httpRequest = {
     .regex(/^\/[!-~]*$/, "a path that begins with / and has other than ASCII letters, digits and signs percent-encoded")
     .default("/")
     .describe("The path of a GET request, with its query. Redirects are not followed."),
-  expectStatus: wholeNumber(100, 599)
-    .optional()
-    .describe("The status of a right answer. Default: any from 200 to 399."),
+  expectStatus: wholeNumber(100, 599).optional().describe("The expected status code. Default: any from 200 to 399."),
 };
 
 const anyProbe = struct({
-  name: shortName().describe("The name of the probe in status, metrics and notices."),
-  port: port.describe("The TCP port of the guest."),
+  name: shortName().describe("The name of the probe in status, metrics and notifications."),
+  port: port.describe("The TCP port of the VM."),
   tcp: struct(lineExchange)
     .optional()
     .describe("Opens a connection, or exchanges a line. A probe that names no protocol opens a TCP connection."),
@@ -57,16 +55,16 @@ const anyProbe = struct({
     .describe("Makes a TLS handshake, or exchanges a line over TLS."),
   http: struct({ ...httpRequest, serverName: hostName().optional().describe("The Host header. Default: the address.") })
     .optional()
-    .describe("Asks for a page."),
+    .describe("Sends an HTTP GET request."),
   https: struct({ ...httpRequest, serverName })
     .optional()
-    .describe("Asks for a page over TLS."),
+    .describe("Sends an HTTP GET request over TLS."),
   postgres: struct({
     credentialsSecretRef,
     database: text(63).default("postgres").describe("The database."),
     query: text(1_024)
       .default("SELECT 1")
-      .describe("The statement. Only a statement that writes makes the probe feel the guest's disk."),
+      .describe("The SQL statement. The probe measures disk latency only if the statement writes."),
   })
     .optional()
     .describe("Runs a statement in PostgreSQL."),
@@ -76,11 +74,13 @@ const anyProbe = struct({
     .default(false)
     .describe("Whether each request opens a connection, as some clients do. Otherwise the connection is kept open."),
   objective: struct({
-    latencyMs: wholeNumber(1, 10_000).describe("How soon a request has to be answered, in milliseconds."),
-    percent: wholeNumber(50, 100).default(99).describe("How many of a hundred requests have to be answered so soon."),
+    latencyMs: wholeNumber(1, 10_000).describe("The target response time, in milliseconds."),
+    percent: wholeNumber(50, 100).default(99).describe("The percentage of requests that must meet the target."),
   })
     .optional()
-    .describe("What users are promised. Without it, the probe is slow when it takes much longer than it usually does."),
+    .describe(
+      "The service level objective (SLO). Without it, the probe is slow when it takes much longer than it usually does.",
+    ),
 });
 
 export const probe = withRule(
@@ -106,31 +106,29 @@ const dependency = withRule(
 export const monitoring = struct({
   probes: listByKey(probe, "name", { max: PROBES_MAX })
     .optional()
-    .describe("Requests that are sent to the guest from another node, each once a second."),
+    .describe("Requests that are sent to the VM from another node, each once a second."),
   dependsOn: sequence(dependency, { max: DEPENDENCIES_MAX })
     .optional()
-    .describe(
-      "What the guest asks in order to answer. A slowdown that comes from there is put down to its cause there.",
-    ),
+    .describe("The services that the VM depends on. A slowdown in one of them is attributed to its cause there."),
   network: struct({
     name: shortName()
       .optional()
-      .describe("The guest's network on which it is probed, by its name in the VirtualMachine. Default: the first."),
+      .describe("The VM's network on which it is probed, by its name in the VirtualMachine. Default: the first."),
     attachment: objectName()
       .optional()
       .describe(
         "A NetworkAttachmentDefinition of this namespace that gives the prober an address in that network. Default: the " +
-          "one that the guest uses.",
+          "one that the VM uses.",
       ),
   })
     .optional()
-    .describe("How the prober reaches the guest."),
+    .describe("How the prober reaches the VM."),
   notify: noticeLabels
     .optional()
     .describe(
-      "Labels for the watchdog's notices about this guest, by which Alertmanager chooses receivers: team: payments.",
+      "Labels for the watchdog's notifications about this VM, by which Alertmanager chooses receivers: team: payments.",
     ),
-}).describe("Probes of the guest's services. When one gets slow, Twinrun says which layer the time is lost in.");
+}).describe("Probes of the VM's services. When one gets slow, Twinrun reports which layer adds the latency.");
 
 /** Defaults are filled in. */
 export type MonitoringSpec = z.output<typeof monitoring>;

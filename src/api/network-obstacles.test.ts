@@ -53,7 +53,7 @@ test.each(["", "{", "null"])("the unreadable configuration %j gets a warning", (
   expect(judge({ bridge: {} }, lan, config)).toBe("limited StandbyAttractsTraffic");
 });
 
-test("no sample has a network obstacle", () => {
+test("no sample has a network blocker", () => {
   const folder = join(import.meta.dirname, "../../config/samples");
   const objects = readdirSync(folder)
     .filter((name) => name.endsWith(".yaml"))

@@ -1,12 +1,12 @@
 /**
- * Networks that cannot follow a VM to its other replica. Unlike the obstacles of guest-obstacles.ts they refuse only a new
- * protection: replication itself works on them, so a VM that is protected already gets a warning.
+ * Network blockers: networks that cannot follow a VM to its other replica. Unlike those of guest-obstacles.ts, they
+ * block only new protection: replication itself works, so an already protected VM gets a warning.
  */
 import { isJson, type Json, readObjects, readPath, readText } from "../lib/json-merge.ts";
 import { type GuestObstacle, isBridged } from "./guest-obstacles.ts";
 import { type ObjectMeta } from "./object-meta.ts";
 
-/** Finds a NetworkAttachmentDefinition by `NAMESPACE/NAME`. One that is not found is not judged. */
+/** Finds a NetworkAttachmentDefinition by `NAMESPACE/NAME`. One that is not found is not validated. */
 export type FindAttachment = (key: string) => object | undefined;
 
 /** On a ProtectedVM, with the value `true`: its owner accepts that a network does not follow the VM. */

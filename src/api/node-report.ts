@@ -1,7 +1,7 @@
 /**
- * What works on a node, as found by trying it in the init container of the node's agent (src/main/node-probe.ts).
+ * Node capability report, from tests run in the init container of the node's agent (src/main/node-probe.ts).
  *
- * The report is that container's termination message, which kubelet copies into the pod's status. So the agent needs no right to
+ * The report is that container's termination message, which kubelet copies into the pod's status. So the agent needs no permission to
  * write a Node or a Pod, and a node can report only for itself.
  */
 import { z } from "zod";

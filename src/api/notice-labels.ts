@@ -1,4 +1,4 @@
-/** The labels that a tenant may give the watchdog's notices about a guest: `spec.monitoring.notify`. */
+/** Tenant-defined labels for the watchdog's notifications about a guest: `spec.monitoring.notify`. */
 import { textMap } from "./fields.ts";
 import { withRule } from "./structural.ts";
 
@@ -23,7 +23,7 @@ export const noticeLabels = withRule(
   (labels) => Object.keys(labels).every(isFreeName),
 );
 
-/** The labels that may stand in a notice, sorted by name. Reserved or malformed names, and empty or overlong values are left out. */
+/** Returns the valid labels, sorted by name. Drops reserved or malformed names, and empty or overlong values. */
 export function keepNoticeLabels(labels: Readonly<Record<string, string>> = {}): Record<string, string> {
   const fitting = Object.entries(labels).filter(
     ([name, value]) => isFreeName(name) && value !== "" && value.length <= VALUE_LENGTH_MAX,

@@ -1,4 +1,4 @@
-/** The part of an object's metadata that somebody here reads or writes, as JSON has it: times are texts. */
+/** The metadata fields that Twinrun reads or writes, in their JSON form: timestamps are strings. */
 
 export type OwnerReference = {
   readonly apiVersion: string;

@@ -8,7 +8,7 @@ import { parseAssignments } from "../agent/api/assignment-file.ts";
 import { decideDetectionMs } from "./fault-tolerance.ts";
 import { parseProtectedVm, protectedVmResource } from "./protected-vm.ts";
 
-describe("zod and the CRD take", () => {
+describe("zod and the CRD accept", () => {
   test.each(protectedVmRows.taken)("$when", ({ object }) => {
     expectAccepted(protectedVmResource, parseProtectedVm, object);
   });
@@ -20,7 +20,7 @@ describe("zod and the CRD refuse", () => {
   });
 });
 
-describe("the CRD, which sees what was there before,", () => {
+describe("the CRD's transition rules:", () => {
   test.each(protectedVmRows.changes)("$when", ({ before, after, refused }) => {
     expectChange(protectedVmResource, { before: buildProtectedVm(before), after: buildProtectedVm(after), refused });
   });
@@ -56,7 +56,7 @@ test("defaults are filled in, those of the contract as in the agent's assignment
   expect(decideDetectionMs(spec)).toBe(assignment?.failover.detectionTimeoutMs);
 });
 
-test("what KubeVirt alone understands of a template is kept as it is", () => {
+test("template fields that only KubeVirt knows are preserved", () => {
   const object = buildProtectedVm(
     buildTemplate({ domain: { devices: { disks: [{ name: "a" }] }, cpu: { cores: 2 } } }),
   );
@@ -65,7 +65,7 @@ test("what KubeVirt alone understands of a template is kept as it is", () => {
   });
 });
 
-test("the sample is taken, and nothing in it is unknown", () => {
+test("the sample is accepted and has no unknown fields", () => {
   const sample = parse(
     readFileSync(new URL("../../config/samples/protected-vm.yaml", import.meta.url), "utf8"),
   ) as ResourceObject;

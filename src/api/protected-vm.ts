@@ -1,12 +1,12 @@
 /**
- * ProtectedVM: a virtual machine and the level of availability its owner asks for.
+ * ProtectedVM: a virtual machine and its requested level of availability.
  *
- * What one object can know is in the schema and its CEL rules. That a VirtualMachine is protected already, and that a guest that
- * runs cannot have another template, is said by policies of the chart (one-protection.yaml, guest-template.yaml). What else it
- * cannot know (does the VirtualMachine exist, are there two fit nodes) changes with time, and the condition Stalled says it
- * (conditions.ts, StalledReason).
+ * The schema and its CEL rules validate a single object. The chart's admission policies (one-protection.yaml,
+ * guest-template.yaml) reject a second protection of a VirtualMachine and a template change of a running guest.
+ * Preconditions that change over time (the VirtualMachine exists, two nodes are eligible) are reported in the condition
+ * Stalled (conditions.ts, StalledReason).
  *
- * Unknown fields are for the API server to refuse (kubectl asks it to); here they are ignored.
+ * Unknown fields are ignored here; the API server rejects them when kubectl requests strict validation.
  */
 import { z } from "zod";
 import { parseInput } from "./checked-input.ts";
@@ -42,14 +42,14 @@ import { verification } from "./verification.ts";
 
 const virtualMachineRef = withTransitionRule(
   struct({ name: objectName().describe("The name of the VirtualMachine, in the namespace of the ProtectedVM.") }),
-  { rule: "self == oldSelf", message: "cannot change: make a ProtectedVM for the other VirtualMachine" },
+  { rule: "self == oldSelf", message: "cannot change: create a ProtectedVM for the other VirtualMachine" },
 ).describe("An existing VirtualMachine to protect.");
 
 const nodes = withRule(
   sequence(shortName(), { min: 2, max: 2 }),
   { rule: "size(self) != 2 || self[0] != self[1]", message: "must name two different nodes" },
   ([first, second]) => first === undefined || first !== second,
-).describe("The names of the two nodes. The guest starts on the first.");
+).describe("The names of the two nodes. The VM starts on the first.");
 
 const nodeSelector = withRule(
   textMap(32, 63),
@@ -58,7 +58,7 @@ const nodeSelector = withRule(
 ).describe("Labels that both nodes must have. A lost node is replaced by another node with these labels.");
 
 const splitSitePairRef = struct({ name: objectName().describe("The name of the SplitSitePair.") }).describe(
-  "A SplitSitePair: each of its two sites gets one side of the guest. A lost side is replaced in the same site.",
+  "A SplitSitePair: each of its two sites gets one replica of the VM. A lost replica is replaced in the same site.",
 );
 
 const apartFrom = withRule(
@@ -66,8 +66,8 @@ const apartFrom = withRule(
   { rule: "size(self) > 0", message: "must hold at least one label" },
   (labels) => Object.keys(labels).length > 0,
 ).describe(
-  "Labels of other ProtectedVMs of the namespace. This guest shares no node with a guest that has all of these " +
-    "labels, no matter which of the two is made first. For replicas that must not be lost together.",
+  "Labels of other ProtectedVMs of the namespace. This VM shares no node with a VM that has all of these " +
+    "labels, no matter which of the two is created first. For VMs that must not be lost together.",
 );
 
 const placement = withRule(
@@ -83,19 +83,19 @@ const placement = withRule(
   },
   ({ nodes, nodeSelector, splitSitePairRef }) =>
     [nodes, nodeSelector, splitSitePairRef].filter((value) => value !== undefined).length === 1,
-).describe("Where the two sides of the guest may be.");
+).describe("The nodes that may host the VM's two replicas.");
 
 const sideStorage = struct({
   storageClassName: objectName()
     .optional()
     .describe(
-      "The storage class of volumes that are made for this side. Default: the class in the template, else that of the " +
+      "The storage class of volumes that are created for this replica. Default: the class in the template, else that of the " +
         "cluster.",
     ),
   accessModes: setOf(oneOf(["ReadWriteOnce", "ReadWriteOncePod", "ReadWriteMany"]), { min: 1, max: 3 })
     .default(["ReadWriteOnce"])
     .describe(
-      "The access modes of volumes that are made for this side. Each side has its own volumes, so ReadWriteOnce is " +
+      "The access modes of volumes that are created for this replica. Each replica has its own volumes, so ReadWriteOnce is " +
         "enough.",
     ),
   sizePolicy: oneOf(["Capacity", "Request"])
@@ -107,59 +107,59 @@ const sideStorage = struct({
 });
 
 const storage = struct({
-  first: sideStorage.prefault({}).describe("Volumes of the side on which the guest is started."),
-  second: sideStorage.prefault({}).describe("Volumes of the other side."),
-}).describe("How volumes of the two sides are made. Volumes that exist already are not changed.");
+  first: sideStorage.prefault({}).describe("Volumes of the replica on which the VM is started."),
+  second: sideStorage.prefault({}).describe("Volumes of the other replica."),
+}).describe("How volumes of the two replicas are created. Volumes that exist already are not changed.");
 
 const failover = struct({
   detectionTimeoutMs: detectionTimeoutMs.optional(),
   reprotect: oneOf(["Automatic", "Manual"])
     .default("Automatic")
     .describe(
-      "What happens after the loss of a side. Automatic: a new side is made as soon as the placement has a node for it. " +
-        "Manual: the guest runs unprotected until this field is Automatic.",
+      "What happens after the loss of a replica. Automatic: a new replica is created as soon as the placement has a node for it. " +
+        "Manual: the VM runs unprotected until this field is Automatic.",
     ),
   isolateAfterFaults: wholeNumber(2, 16)
     .default(3)
     .describe(
-      "How often a component of a side may fail within an hour. Then it is isolated: it is not used for a new copy of " +
-        "the guest until a person clears it (kubectl twinrun faults clear).",
+      "The number of faults within an hour at which a component is isolated: it is not used for a new replica of " +
+        "the VM until a user clears it (kubectl twinrun faults clear).",
     ),
   group: shortName()
     .optional()
     .describe(
-      "The name of a group. All guests of a group in the namespace have their sides on the same two nodes, and run on " +
-        "the same node. When one guest changes sides, after a fault or as planned, the others follow it live. After the " +
-        "loss of its node the group goes on from states that fit together.",
+      "The name of a group. All VMs of a group in the namespace have their replicas on the same two nodes, and run on " +
+        "the same node. When one VM fails over or switches over, the others follow it live. After the " +
+        "loss of its node the group resumes from mutually consistent states.",
     ),
-}).describe("How the loss of a side is noticed and repaired.");
+}).describe("Failure detection and recovery settings.");
 
 const start = struct({
   order: wholeNumber(0, 1_000)
     .default(0)
     .describe(
-      "The order in which guests of the namespace boot after both of their nodes lost power: lower numbers first, equal " +
+      "The order in which VMs of the namespace boot after both of their nodes lost power: lower numbers first, equal " +
         "numbers together.",
     ),
   waitSeconds: wholeNumber(0, 3_600)
     .default(300)
     .describe(
-      "The longest time in seconds that the guest waits for guests with a lower order. A guest counts as started when " +
+      "The longest time in seconds that the VM waits for VMs with a lower order. A VM counts as started when " +
         "it runs and, if it has a readiness probe, is ready.",
     ),
-}).describe("When the guest starts relative to other guests. A takeover never waits.");
+}).describe("When the VM starts relative to other VMs. A failover never waits.");
 
 const anySource = struct({
   mode: oneOf(["FaultTolerant", "HighAvailability"]).describe(
-    "The level of availability; it may change while the guest runs. FaultTolerant: clients of the guest do not notice " +
-      "the loss of a host. HighAvailability: after the loss of a host the guest boots on the other node, with every " +
-      "write that was reported to it as done; planned work moves it live.",
+    "The level of availability; it may change while the VM runs. FaultTolerant: clients of the VM do not notice " +
+      "the loss of a host. HighAvailability: after the loss of a host the VM boots on the other node, with every " +
+      "acknowledged write; planned maintenance moves it live.",
   ),
   virtualMachineTemplate: guestTemplate
     .optional()
     .describe(
-      "A guest that exists only under protection, described like a VirtualMachine. After the first start of the guest " +
-        "the template can change only while the guest is shut down, and its volumes cannot change.",
+      "A VM that exists only under protection, described like a VirtualMachine. After the first start of the VM " +
+        "the template can change only while the VM is shut down, and its volumes cannot change.",
     ),
   virtualMachineRef: virtualMachineRef.optional(),
   recoverFrom: recoverFrom.optional(),
@@ -187,15 +187,16 @@ const oneSource = withRule(
 );
 const spec = withTransitionRule(oneSource, {
   rule: "has(self.virtualMachineRef) == has(oldSelf.virtualMachineRef) && has(self.recoverFrom) == has(oldSelf.recoverFrom)",
-  message: "cannot change between virtualMachineTemplate, virtualMachineRef and recoverFrom: make another ProtectedVM",
-}).describe("What is protected, where, and how well.");
+  message:
+    "cannot change between virtualMachineTemplate, virtualMachineRef and recoverFrom: create another ProtectedVM",
+}).describe("The VM to protect, its placement and its level of availability.");
 
 const side = struct({
-  node: shortName().describe("The node of this side."),
+  node: shortName().describe("The node of this replica."),
   vmi: struct({
     namespace: objectName().describe("The namespace of the VMI."),
     name: objectName().describe("The name of the VMI."),
-  }).describe("The VirtualMachineInstance of this side."),
+  }).describe("The VirtualMachineInstance of this replica."),
 });
 
 const quantiles = struct({
@@ -218,25 +219,23 @@ const link = struct({
     ),
 });
 
-/** The most turns that the history keeps. One failover takes about three. */
+/** Maximum number of history entries. One failover takes about three. */
 export const HISTORY_LENGTH_MAX = 32;
 
 const turn = struct({
   at: time().describe("When it began."),
-  primary: shortName().optional().describe("The node that ran the guest from then on; absent if none did."),
+  primary: shortName().optional().describe("The node that ran the VM from then on; absent if none did."),
   standby: shortName().optional().describe("The node of the standby; absent if there was none."),
-  ready: z.boolean("true or false").describe("Whether the guest would have survived the loss of either node."),
-  says: text(256).describe("What had happened."),
-  by: text(253)
-    .optional()
-    .describe("The user who had asked for it, for an override of the quorum or the maintenance of a node."),
+  ready: z.boolean("true or false").describe("Whether the VM would have survived the loss of either node."),
+  says: text(256).describe("A description of the change."),
+  by: text(253).optional().describe("The user who requested the change, for a quorum override or node maintenance."),
 });
 
 const status = struct({
-  observedGeneration: counter().optional().describe("The metadata.generation that this status is about."),
+  observedGeneration: counter().optional().describe("The metadata.generation that this status reflects."),
   conditions: listByKey(condition, "type", { max: 32 })
     .optional()
-    .describe(`What there is to know: ${PROTECTED_VM_CONDITION_TYPES.join(", ")}.`),
+    .describe(`Condition types: ${PROTECTED_VM_CONDITION_TYPES.join(", ")}.`),
   operatorNamespace: shortName()
     .optional()
     .describe("The namespace of the Lease twinrun-operator. This status is current only while that Lease is renewed."),
@@ -247,17 +246,15 @@ const status = struct({
     .describe("The node whose replica has the VM's original volumes; empty after that replica was replaced."),
   guest: shortName()
     .optional()
-    .describe("The name of the guest for agents, engines and the quorum, and the name of its GuestPair."),
-  term: counter()
-    .optional()
-    .describe("How often the guest has changed its owner in the quorum's record; every change of sides adds one."),
+    .describe("The name of the VM for agents, engines and the quorum, and the name of its GuestPair."),
+  term: counter().optional().describe("The term in the quorum's record; every failover or switchover increments it."),
   quorum: ownQuorum
     .optional()
     .describe(
-      "The quorum that has the guest's record, as its SplitSitePair named it when the guest was made. Absent if that is " +
+      "The quorum that has the VM's record, as its SplitSitePair named it when the VM was created. Absent if that is " +
         "the quorum of the installation.",
     ),
-  primary: side.optional().describe("The side that runs the guest."),
+  primary: side.optional().describe("The replica that runs the VM."),
   guestState: guestState.optional(),
   standby: side
     .extend({
@@ -268,70 +265,66 @@ const status = struct({
         ),
     })
     .optional()
-    .describe("The side that can take over; absent while there is none."),
+    .describe("The replica that can take over; absent while there is none."),
   links: listByKey(link, "name", { max: 8 })
     .optional()
     .describe("The replication links between the two nodes, as the primary sees them."),
   checkpoint: struct({
     epoch: counter().optional().describe("The number of the newest checkpoint."),
     perSecond: measure().describe("Checkpoints per second."),
-    pause: quantiles.describe("How long the guest stands still at a checkpoint."),
-    addedLatency: quantiles.describe("How long packets of the guest are held back."),
+    pause: quantiles.describe("How long the VM is paused for a checkpoint."),
+    addedLatency: quantiles.describe("How long the VM's output is buffered."),
     dirtyPagesP50: measure().describe("The median number of memory pages that change between two checkpoints."),
   })
     .optional()
-    .describe("Figures of the last checkpoints, written every ten seconds at most."),
+    .describe("Metrics of recent checkpoints, updated at most every ten seconds."),
   disks: listByKey(
     struct({
-      name: text(253).describe("The name of the disk in the guest's spec."),
+      name: text(253).describe("The name of the disk in the VM's spec."),
       syncPercent: measure().max(100).describe("How much of the disk the standby has, in percent."),
     }),
     "name",
     { max: 64 },
   )
     .optional()
-    .describe("The guest's disks."),
+    .describe("The VM's disks."),
   resync: struct({
     percent: measure().max(100).describe("How much of memory and disks the standby has, in percent."),
-    leftBytes: counter().describe("How many bytes the standby still lacks."),
-    secondsLeft: counter()
-      .optional()
-      .describe("How long the rest will take at the present pace; absent while that is unknown."),
+    leftBytes: counter().describe("The number of bytes that remain to be copied."),
+    secondsLeft: counter().optional().describe("The estimated time remaining; absent while unknown."),
   })
     .optional()
-    .describe("The copy to the standby that is under way; absent while there is none."),
+    .describe("The resync in progress, if any."),
   verification: verification
     .optional()
     .describe(
-      "Whether memory and disks of the standby are equal to those of the guest, compared by hashes; absent if they were " +
+      "Whether memory and disks of the standby are equal to those of the VM, compared by hashes; absent if they were " +
         "never compared.",
     ),
   lastFailover: struct({
-    cause: text(1_024).describe("What had failed, as seen by the side that took over."),
-    at: time().describe("When the guest went on."),
+    cause: text(1_024).describe("What had failed, as seen by the replica that took over."),
+    at: time().describe("When the VM resumed."),
     durationMs: counter()
       .optional()
-      .describe("How long the guest stood still, in milliseconds; absent if it could not be measured."),
-    epoch: counter().describe("The checkpoint from which the guest went on."),
+      .describe("How long the VM was paused, in milliseconds; absent if it could not be measured."),
+    epoch: counter().describe("The checkpoint from which the VM resumed."),
   })
     .optional()
-    .describe("The last change of sides that was not planned."),
+    .describe("The last failover."),
   history: sequence(turn, { max: HISTORY_LENGTH_MAX })
     .optional()
-    .describe("Which node ran the guest when, and whether the guest was protected: the latest change first."),
+    .describe("The history of the VM's nodes and protection state, the latest change first."),
   group: struct({
     name: shortName().describe("The name of the group."),
-    node: shortName()
-      .optional()
-      .describe("The node on which the guests of the group run, or to which they are moving."),
+    node: shortName().optional().describe("The node on which the VMs of the group run, or to which they are moving."),
     members: listByKey(
       struct({
         name: objectName().describe("The ProtectedVM."),
-        primary: shortName().optional().describe("The node that runs the guest; absent while no node does."),
+        primary: shortName().optional().describe("The node that runs the VM; absent while no node does."),
       }),
       "name",
       { max: 64 },
-    ).describe("The guests of the group that have their nodes already, the oldest first."),
+    ).describe("The VMs of the group that have their nodes already, the oldest first."),
   })
     .optional()
     .describe("The group that failover.group names; absent without a group."),
@@ -339,13 +332,13 @@ const status = struct({
   recovery: recoveryStatus.optional(),
   faults: sequence(fault, { max: 32 })
     .optional()
-    .describe("Components of the guest's sides that failed: those out of service first, then the latest faults."),
+    .describe("Components of the VM's replicas that failed: those out of service first, then the latest faults."),
   hardwareFaults: hardwareFaultsOf(2)
     .optional()
-    .describe("Parts of the hardware of the guest's nodes that are not well; absent while there are none."),
+    .describe("Hardware faults of the VM's nodes; absent while there are none."),
   disasterRecovery: disasterRecoveryStatus.optional(),
   monitoring: monitoringStatus.optional(),
-}).describe("The state of the guest and what Twinrun did about it.");
+}).describe("The observed state of the VM.");
 
 const protectedVmObject = objectOf("ProtectedVM", spec, status);
 
@@ -355,7 +348,7 @@ export type ProtectedVmSpec = z.output<typeof spec>;
 export type ProtectedVmStatus = z.output<typeof status>;
 export type RecoveryStatus = NonNullable<ProtectedVmStatus["recovery"]>;
 
-/** A ProtectedVM with its defaults; `subject` says where it comes from. Throws InputFailure with every mistake. */
+/** Parses a ProtectedVM and applies defaults; `subject` names its source. Throws InputFailure with all errors. */
 export function parseProtectedVm(value: unknown, subject: string): ProtectedVm {
   return parseInput(protectedVmObject, value, subject);
 }
@@ -376,16 +369,16 @@ export const protectedVmResource: CustomResource = {
     {
       name: "Ready",
       type: "string",
-      description: "Whether the guest would survive the loss of either side.",
+      description: "Whether the VM would survive the loss of either replica.",
       jsonPath: conditionStatus("Ready"),
     },
     {
       name: "Reason",
       type: "string",
-      description: "Why the guest is ready or not.",
+      description: "Why the VM is ready or not.",
       jsonPath: '.status.conditions[?(@.type=="Ready")].reason',
     },
-    { name: "Primary", type: "string", description: "Node that runs the guest.", jsonPath: ".status.primary.node" },
+    { name: "Primary", type: "string", description: "Node that runs the VM.", jsonPath: ".status.primary.node" },
     { name: "Standby", type: "string", description: "Node that can take over.", jsonPath: ".status.standby.node" },
     ageColumn,
     {
@@ -398,7 +391,7 @@ export const protectedVmResource: CustomResource = {
     {
       name: "Term",
       type: "integer",
-      description: "How often the guest has changed its owner.",
+      description: "How often the VM has changed its owner.",
       jsonPath: ".status.term",
       priority: 1,
     },
@@ -419,14 +412,14 @@ export const protectedVmResource: CustomResource = {
     {
       name: "Recovery-Point",
       type: "date",
-      description: "Time since the newest recovery point that the vault has told of.",
+      description: "Time since the newest recovery point that the vault has reported.",
       jsonPath: ".status.disasterRecovery.newestPoint",
       priority: 1,
     },
     {
       name: "Objective-Met",
       type: "string",
-      description: "Whether the guest's services answer their probes in time.",
+      description: "Whether the VM's services answer their probes in time.",
       jsonPath: conditionStatus("ObjectiveMet"),
       priority: 1,
     },

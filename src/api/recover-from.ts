@@ -1,9 +1,8 @@
 /**
- * `ProtectedVM.spec.recoverFrom`: a guest that is made from a recovery point of the vault of this site, and what its status says
- * of that.
+ * `ProtectedVM.spec.recoverFrom` and its status: a guest created from a recovery point in this site's vault.
  *
- * A Test leaves no trace: whatever was made for it goes with the ProtectedVM. A Takeover makes a VirtualMachine of the
- * ProtectedVM's name, which is protected from then on like any other that exists, and stays when the ProtectedVM is deleted.
+ * Everything created for a Test is deleted with the ProtectedVM. A Takeover creates a VirtualMachine with the
+ * ProtectedVM's name, which is then protected like any adopted VM and outlives the ProtectedVM.
  */
 import { counter, listByKey, objectName, oneOf, struct, text, time } from "./fields.ts";
 import { returnStatus } from "./recovery-return.ts";
@@ -11,8 +10,8 @@ import { withRule, withTransitionRule } from "./structural.ts";
 import { parseDateTime } from "../lib/past-time.ts";
 
 /**
- * On a ProtectedVM: the name of the person who asks for a takeover or a return, for the vault's records; the API server refuses
- * any other (the chart's policies/recovery-starts.yaml). The operator takes it away when the vault has been told.
+ * ProtectedVM annotation: the user who requests a takeover or failback, for the vault's records. The API server rejects
+ * any other name (the chart's policies/recovery-starts.yaml). The operator removes it once the vault is notified.
  */
 export const RECOVERY_ASKED_BY_ANNOTATION = "twinrun.dev/recovery-asked-by";
 
@@ -26,32 +25,32 @@ export const isValidAt = (at: string): boolean =>
   AT_PATTERN.test(at) && (!at.includes(":") || parseDateTime(at) !== undefined);
 
 const request = struct({
-  guest: text(253, "the name of a guest, such as shop/web")
+  guest: text(253, "the name of a VM, such as shop/web")
     .regex(/^[a-z0-9]([-a-z0-9.]*[a-z0-9])?(\/[a-z0-9]([-a-z0-9.]*[a-z0-9])?)?$/, "NAMESPACE/NAME, such as shop/web")
-    .describe("The guest as the vault knows it: NAMESPACE/NAME of its ProtectedVM."),
+    .describe("The VM as the vault knows it: NAMESPACE/NAME of its ProtectedVM."),
   uid: text(253)
     .optional()
-    .describe("The uid by which the vault knows the guest; required if the vault has several of that name."),
+    .describe("The uid by which the vault knows the VM; required if the vault has several of that name."),
   at: text(64, AT_SAYS)
     .regex(AT_PATTERN, AT_SAYS)
     .default("Latest")
     .describe(
-      "Which recovery point: Latest, a time (the last point before it), or the number of a point. Latest passes over points " +
+      "Which recovery point: Latest, a time (the last point before it), or the number of a point. Latest skips points " +
         "whose test has failed.",
     ),
   use: oneOf(["Test", "Takeover"]).describe(
-    "Test: the guest boots in a network that leads nowhere, is not protected, and goes with the ProtectedVM. Takeover: the " +
-      "guest runs here from now on and is protected; its former site stands still when it comes back.",
+    "Test: the VM boots in an isolated network, is not protected, and is deleted with the ProtectedVM. Takeover: the " +
+      "VM runs here from now on and is protected; it is paused at the source site when that site comes back.",
   ),
   source: oneOf(["Lost", "Running"])
     .optional()
     .describe(
-      "How its former site is, for a takeover. Lost (default): what the guest wrote after the point is not in it. Running: the " +
-        "disks are filled while the guest runs there; then it stands still, and what it has written meanwhile follows.",
+      "The state of the source site, for Takeover. Lost (default): writes after the recovery point are lost. Running: the " +
+        "disks are restored while the VM runs there; then it is paused, and its remaining changes are copied.",
     ),
   reason: text(1_024)
     .optional()
-    .describe("Why it is done. The vault records the reason of a takeover. Another reason repeats a test."),
+    .describe("The reason for the recovery. The vault records it for Takeover. Changing it repeats a test."),
 });
 
 export const recoverFrom = withTransitionRule(
@@ -59,7 +58,7 @@ export const recoverFrom = withTransitionRule(
     request,
     {
       rule: "self.use != 'Takeover' || has(self.reason)",
-      message: "must say why the guest is to run here",
+      message: "must say why the VM is to run here",
       fieldPath: ".reason",
     },
     ({ use, reason }) => use !== "Takeover" || reason !== undefined,
@@ -70,49 +69,49 @@ export const recoverFrom = withTransitionRule(
       "oldSelf.use != 'Takeover' || self == oldSelf || (!has(oldSelf.uid) && self.use == oldSelf.use && " +
       "self.guest == oldSelf.guest && self.at == oldSelf.at && has(self.reason) && self.reason == oldSelf.reason && " +
       "has(self.source) == has(oldSelf.source) && (!has(self.source) || self.source == oldSelf.source))",
-    message: "cannot change after a takeover was asked for: delete the ProtectedVM and make another",
+    message: "cannot change after Takeover was requested: delete the ProtectedVM and create another",
   },
-).describe("A recovery point of the vault of this site, from which the guest is made.");
+).describe("A recovery point of the vault of this site, from which the VM is created.");
 
 export const recoveryStatus = struct({
   request: text(2_048).describe(
-    "What was asked for; if spec.recoverFrom says something else, the recovery begins anew.",
+    "The request being processed; if spec.recoverFrom differs from it, the recovery restarts.",
   ),
   use: oneOf(["Test", "Takeover"]).describe("What the point is used for."),
-  guest: text(253).describe("The guest, as the vault knows it."),
-  uid: text(253).describe("The uid of the guest."),
-  site: text(253).describe("The site that the guest comes from."),
+  guest: text(253).describe("The VM, as the vault knows it."),
+  uid: text(253).describe("The uid of the VM."),
+  site: text(253).describe("The site that the VM comes from."),
   point: counter().describe("The number of the recovery point."),
-  at: time().describe("The moment that the point shows."),
+  at: time().describe("The time of the recovery point."),
   copiedPoint: counter()
     .optional()
-    .describe("The point that the disks were filled from while the guest still ran at its former site."),
+    .describe("The recovery point from which the disks were restored while the VM still ran at the source site."),
   generation: counter()
     .optional()
-    .describe("How often the guest was taken over by another site, this takeover included. Absent for a test."),
+    .describe("The number of the VM's site failovers, including this one. Absent for a test."),
   disks: listByKey(
     struct({
       name: text(253).describe("The disk, as the vault knows it."),
       claim: objectName().describe("The PersistentVolumeClaim that the disk is in."),
       bytes: counter().describe("The size of the disk."),
-      filledBytes: counter().describe("How much of the disk is there."),
+      filledBytes: counter().describe("The number of bytes restored."),
     }),
     "name",
     { max: 64 },
-  ).describe("The guest's disks."),
-  completedAt: time().optional().describe("When the disks were filled and the VirtualMachine was made."),
+  ).describe("The VM's disks."),
+  completedAt: time().optional().describe("When the disks were restored and the VirtualMachine was created."),
   test: struct({
     result: oneOf(["Passed", "Unproven", "Failed"]).describe(
-      "Passed: the readiness probe or the agent in the guest has answered. Unproven: the guest runs, and has neither.",
+      "Passed: the readiness probe or the guest agent responded. Unproven: the VM runs, and has neither.",
     ),
-    message: text(4_096).describe("What was seen."),
-    at: time().describe("When it was seen."),
-    durationSeconds: counter().optional().describe("How long the guest of the test had existed by then."),
+    message: text(4_096).describe("Details of the result."),
+    at: time().describe("The time of the result."),
+    durationSeconds: counter().optional().describe("The age of the test VM at that time."),
   })
     .optional()
-    .describe("How the test ended."),
+    .describe("The result of the test."),
   return: returnStatus.optional(),
-}).describe("The recovery point that the guest was made from, and how far that is.");
+}).describe("The recovery point from which the VM is created, and the progress of the recovery.");
 
 type Sourced = {
   readonly metadata: { readonly name: string };

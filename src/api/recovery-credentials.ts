@@ -1,11 +1,11 @@
 /**
- * How certificates for vaults come to the agents, which may read no Secret: the operator keeps those of all DRPolicies in one Secret,
- * and the agents' pods have its entries as files.
+ * Distribution of vault credentials to the agents, which may not read Secrets: the operator collects those of all
+ * DRPolicies in one Secret, which is mounted into the agents' pods.
  */
 
 /** This Secret is in the namespace of the installation. The chart uses the same name. */
 export const RECOVERY_CREDENTIALS_SECRET = "twinrun-recovery-credentials";
-/** Where the chart puts its entries into the agents' pods. A change gets there within about a minute. */
+/** Mount path in the agents' pods. Changes propagate within about a minute. */
 export const RECOVERY_CREDENTIALS_DIRECTORY = "/etc/twinrun/recovery";
 
 /** The Secret that a DRPolicy names has these entries. */

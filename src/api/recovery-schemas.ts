@@ -1,16 +1,16 @@
 /**
- * Recovery points in custom resources: what a DRPolicy says of them, what the agents of a guest need to know, and what becomes known.
- * The types behind it are those of recovery-order.ts; the compiler compares them where agents translate one into the other.
+ * Disaster recovery schemas: the DRPolicy's settings, the agents' configuration, and the status. They mirror the types
+ * of recovery-order.ts; the compiler compares them where agents convert between the two.
  */
 import { z } from "zod";
 import { counter, measure, oneOf, sequence, shortName, struct, text, time, wholeNumber } from "./fields.ts";
 import { withRule } from "./structural.ts";
 import { isTimeZone, TIME_ZONE_HINT, TIME_ZONE_PATTERN } from "../lib/time-zone.ts";
 
-/** Why there is no newer point. All but the last are the courier's own words. */
+/** Reasons for a missing recovery point. All but the last come from the courier. */
 export const RECOVERY_TROUBLES = [
   ...(["VaultUnreachable", "LinkTooSlow", "VaultFull", "Superseded", "Refused", "DiskReadFailed"] as const),
-  /** The disk of the node takes no more of what is not sent yet, so blocks are copied from the guest's disks instead. */
+  /** The node has no space for more unsent writes, so blocks are copied from the guest's disks instead. */
   "LogFull",
 ] as const;
 
@@ -38,29 +38,27 @@ const hours = withRule(
 
 const recoveryBandwidth = withRule(
   struct({
-    mibPerSecond: rate
-      .optional()
-      .describe("The limit outside of hours, in MiB per second. Default: as much as the line carries."),
+    mibPerSecond: rate.optional().describe("The limit outside of hours, in MiB per second. Default: no limit."),
     hours: sequence(hours, { min: 1, max: 16 })
       .optional()
-      .describe("Hours of the day with a limit of their own. If several fit, the first one counts."),
+      .describe("Time windows with their own limit. The first match applies."),
   }),
   { rule: "has(self.mibPerSecond) || has(self.hours)", message: "must hold mibPerSecond, hours or both" },
   ({ mibPerSecond, hours: given }) => mibPerSecond !== undefined || given !== undefined,
-).describe("What all guests of a node together may send to the vault. Default: as much as the line carries.");
+).describe("The bandwidth limit to the vault, shared by all VMs of a node. Default: no limit.");
 
 export const recoveryMemory = struct({
-  everyMinutes: wholeNumber(1, 1_440).describe("How often a point gets the memory of the guest, in minutes."),
+  everyMinutes: wholeNumber(1, 1_440).describe("How often a recovery point includes the VM's memory, in minutes."),
 }).describe(
-  "Points from which a guest goes on where it was instead of booting. Only guests in FaultTolerant have them, and only while " +
+  "Recovery points from which a VM resumes instead of booting. Only FaultTolerant VMs have them, and only while " +
     "their standby is in sync. Default: no memory.",
 );
 
 const recoveryTests = struct({
-  everyDays: wholeNumber(1, 365).describe("The days from one test of a guest to the next."),
+  everyDays: wholeNumber(1, 365).describe("The days from one test of a VM to the next."),
 }).describe(
-  "Asks the vault to boot a point of each guest more often than its own schedule says. A vault whose scheduled tests are " +
-    "turned off makes none.",
+  "Asks the vault to boot a point of each VM more often than its own schedule says. A vault whose scheduled tests are " +
+    "turned off runs none.",
 );
 
 const machine = struct({
@@ -82,7 +80,7 @@ const machine = struct({
     }),
     { max: 64 },
   ).describe("The VM's network interfaces."),
-}).describe("What it takes to start the guest from its disks somewhere else. The guest boots from the first disk.");
+}).describe("The hardware needed to start the VM from its disks elsewhere. The VM boots from the first disk.");
 
 export const whenSuperseded = oneOf(["Stop", "Alert"]);
 
@@ -106,9 +104,9 @@ export const recoverySettings = struct({
   consistency: consistency
     .default("Crash")
     .describe(
-      "Application: for one point an hour, the agent in the guest freezes its file systems. It needs qemu-guest-agent. If " +
-        "the guest cannot be frozen, the point is made all the same, and status.disasterRecovery.notFrozen of the " +
-        "ProtectedVM says why. Crash: no point is made so.",
+      "Application: for one recovery point an hour, the guest OS freezes its file systems. This needs qemu-guest-agent. If " +
+        "the freeze fails, the point is still created, and status.disasterRecovery.notFrozen of the " +
+        "ProtectedVM gives the reason. Crash: file systems are never frozen.",
     ),
   bandwidth: recoveryBandwidth.optional(),
   timeZone: timeZone
@@ -121,8 +119,8 @@ export const recoverySettings = struct({
   whenSuperseded: whenSuperseded
     .default("Stop")
     .describe(
-      "What happens to a guest here after it was started from its recovery points at another site. Stop: it stands " +
-        "still, so that clients do not find two of it. Alert: it runs on. Either way no more points are sent.",
+      "What happens to a VM here after it was started from its recovery points at another site. Stop: it is " +
+        "paused, to prevent split brain. Alert: it keeps running. Either way no more points are sent.",
     ),
 });
 type RecoverySettings = z.output<typeof recoverySettings>;
@@ -138,7 +136,7 @@ export const pairRecovery = struct({
     host: text(253).describe("The host name or IP address."),
     port: wholeNumber(1, 65_535).describe("The TCP port."),
   }).describe("Where the vault listens."),
-  objectiveSeconds: recoveryObjectiveSeconds.describe("How old the newest recovery point may become, in seconds."),
+  objectiveSeconds: recoveryObjectiveSeconds.describe("The RPO, in seconds."),
   bandwidth: recoverySettings.shape.bandwidth,
   // Unlike a DRPolicy, a GuestPair does not validate the time zone and has no default for the consistency.
   timeZone: text(64).optional().describe("The time zone of bandwidth.hours, from the DRPolicy."),
@@ -147,20 +145,20 @@ export const pairRecovery = struct({
     .describe("Application: one point an hour shows frozen file systems, as the DRPolicy says. Default: Crash."),
   group: text(317)
     .optional()
-    .describe("NAMESPACE/NAME of the failover group, whose guests have recovery points of one instant."),
+    .describe("NAMESPACE/NAME of the failover group, whose VMs have recovery points of one instant."),
   ...recoverySettings.omit({ bandwidth: true, timeZone: true, consistency: true }).shape,
   whenSuperseded: recoverySettings.shape.whenSuperseded.describe(
-    "What happens to the guest here while another site runs it, as the DRPolicy says.",
+    "What happens to the VM here while another site runs it, as the DRPolicy says.",
   ),
   guest: struct({
-    uid: text(63).describe("The vault knows the guest by this, also when its protection has ended and begins again."),
-    name: text(317).describe("NAMESPACE/NAME, for people."),
+    uid: text(63).describe("The VM's ID at the vault. It stays the same if protection ends and starts again."),
+    name: text(317).describe("The display name, as NAMESPACE/NAME."),
     machine,
     manifest: text(KEPT_MACHINE_LENGTH_MAX)
       .optional()
       .describe("The VirtualMachine as JSON, without anything secret. Absent if it is too long."),
   }).describe("The VM's identity and hardware."),
-}).describe("Where recovery points of the guest go, and what the vault has to know about the guest.");
+}).describe("The destination of the VM's recovery points, and the VM's metadata for the vault.");
 
 const testResult = struct({
   at: time().describe("The time of the test."),
@@ -172,46 +170,44 @@ const testResult = struct({
 });
 
 const vaultOutlook = {
-  lastTest: testResult
-    .optional()
-    .describe("The vault's last test of a point of the guest; absent before the first one."),
+  lastTest: testResult.optional().describe("The vault's last test of a point of the VM; absent before the first one."),
   fullInDays: counter()
     .optional()
     .describe("Whole days until the vault is full, at the present growth; absent while that is a week or more."),
 };
 
 const point = struct({
-  number: counter().describe("The number of the point; it counts up for each guest."),
-  at: time().describe("The moment that the point shows."),
+  number: counter().describe("The number of the point; it counts up for each VM."),
+  at: time().describe("The time of the recovery point."),
   kind: consistency.describe(
-    "Crash: the disks are as after a loss of power. Application: the guest's file systems were frozen.",
+    "Crash: the disks are as after a loss of power. Application: the VM's file systems were frozen.",
   ),
   group: text(317)
     .optional()
     .describe(
-      "Points of this group with the same time show one moment of all its guests. Absent for a point of its own.",
+      "Points of this group with the same time are consistent across its VMs. Absent for an independent point.",
     ),
   bytes: counter().describe("How much was sent for the point."),
   memory: z
     .boolean("true or false")
     .optional()
-    .describe("Whether the vault has the guest's memory of that moment, so that the guest can go on from it."),
+    .describe("Whether the point includes the VM's memory, so that the VM can resume from it."),
   lockedUntil: time().optional().describe("Nobody can remove the point before this time."),
   test: testResult.optional().describe("The last test of the point."),
 });
 
 const notFrozen = struct({
-  at: time().describe("When the recovery point was made."),
-  message: text(RECOVERY_SENTENCE_MAX).describe("The reason, for people."),
+  at: time().describe("When the recovery point was created."),
+  message: text(RECOVERY_SENTENCE_MAX).describe("A human-readable reason."),
 }).describe(
   "Why the last recovery point that was to show frozen file systems does not. Absent if it does, and with consistency Crash.",
 );
 
 const notTogether = struct({
-  at: time().describe("When the recovery point was made."),
-  message: text(RECOVERY_SENTENCE_MAX).describe("The reason, for people."),
+  at: time().describe("When the recovery point was created."),
+  message: text(RECOVERY_SENTENCE_MAX).describe("A human-readable reason."),
 }).describe(
-  "Why the last recovery point does not show the same moment as those of the other guests in the failover group. Absent if " +
+  "Why the last recovery point does not show the same moment as those of the other VMs in the failover group. Absent if " +
     "it does, and without a group.",
 );
 
@@ -221,14 +217,14 @@ export type ListedPoint = z.output<typeof point>;
 /** An agent's report about the courier that sends recovery points from its node. */
 export const courierStatus = struct({
   state: oneOf(["connecting", "comparing", "copying", "current", "standsStill"]).describe(
-    "What the courier does. Comparing: it finds out by hashes what the vault lacks.",
+    "The state of the DR sender. Comparing: it uses hashes to find the blocks that are missing at the vault.",
   ),
   fresh: z
     .boolean("true or false")
     .optional()
-    .describe("Whether the newest point is as new as the objective wants; absent while the vault has told of none."),
+    .describe("Whether the latest point meets the RPO; absent while the vault has reported none."),
   ageSeconds: counter().optional().describe("The age of the newest point when the agent wrote this."),
-  backlogBytes: counter().describe("How much the vault lacks."),
+  backlogBytes: counter().describe("The number of bytes not yet sent to the vault."),
   trouble: struct({
     reason: oneOf(RECOVERY_TROUBLES).describe("The machine-readable cause."),
     message: z
@@ -241,17 +237,19 @@ export const courierStatus = struct({
   notFrozen: notFrozen.optional(),
   notTogether: notTogether.optional(),
   ...vaultOutlook,
-  neededMiBPerSecond: measure().optional().describe("What the line would have to carry for the objective."),
-  points: points.describe("Up to 64 points, the youngest first, as the vault listed them last."),
-}).describe("The courier that sends recovery points of the guest from this node; absent where none runs.");
+  neededMiBPerSecond: measure().optional().describe("The WAN bandwidth needed to meet the RPO."),
+  points: points.describe("Up to 64 points, the newest first, as the vault listed them last."),
+}).describe("The DR sender that sends recovery points of the VM from this node; absent where none runs.");
 
 export const disasterRecovery = struct({
   policyRef: struct({ name: shortName().describe("The name of the DRPolicy.") }).describe(
-    "The DRPolicy that says where recovery points of the guest go, and how often.",
+    "The DRPolicy that says where recovery points of the VM go, and how often.",
   ),
-}).describe("Recovery points at a far site, from which the guest can be started after the loss of this site.");
+}).describe("Recovery points at a remote site, from which the VM can be started after the loss of this site.");
 
-/** Periods of a {@link disasterRecoveryStatus}; when there are more, the count begins after the oldest one that is left out. */
+/**
+ * Limit for a {@link disasterRecoveryStatus}. Beyond it, the oldest violations are dropped and counting starts after them.
+ */
 export const LAPSES_MAX = 32;
 
 const lapse = struct({
@@ -263,27 +261,29 @@ export type Lapse = z.output<typeof lapse>;
 
 export const disasterRecoveryStatus = struct({
   policy: shortName().describe("The DRPolicy."),
-  objectiveSeconds: counter().describe("How old the newest point may become, in seconds."),
-  newestPoint: time().optional().describe("The moment that the newest point shows; absent while there is none."),
+  objectiveSeconds: counter().describe("The RPO, in seconds."),
+  newestPoint: time().optional().describe("The time of the latest recovery point; absent while there is none."),
   ageSeconds: counter()
     .optional()
     .describe("The age of the newest point when it was last reported, which is about once a minute."),
-  backlogBytes: counter().optional().describe("How much the vault lacks."),
+  backlogBytes: counter().optional().describe("The number of bytes not yet sent to the vault."),
   notFrozen: notFrozen.optional(),
   notTogether: notTogether.optional(),
   ...vaultOutlook,
   points: points
     .optional()
-    .describe("The points, the youngest first. Of more than 64, the newest 32 and a sample of the older ones."),
+    .describe("The points, the newest first. Of more than 64, the newest 32 and a sample of the older ones."),
   countedSince: time()
     .optional()
-    .describe("Since when lapses are recorded: the first recovery point, or the end of the oldest lapse left out."),
+    .describe(
+      "The start of the RPO history: the first recovery point, or the end of the violations that were dropped.",
+    ),
   lapses: sequence(lapse, { max: LAPSES_MAX })
     .optional()
     .describe(
-      "Periods in which the newest point was older than the objective, or in which nobody knows, the latest first. " +
-        "A period with the reason NotRunning, NotReported, NotObserved or Superseded counts neither as kept nor as missed.",
+      "RPO violations: periods in which the latest point was too old or its age unknown, the latest first. " +
+        "A period with the reason NotRunning, NotReported, NotObserved or Superseded counts neither as met nor as missed.",
     ),
-}).describe("The recovery points of the guest; absent without spec.disasterRecovery.");
+}).describe("The recovery points of the VM; absent without spec.disasterRecovery.");
 
 export type DisasterRecoveryStatus = z.output<typeof disasterRecoveryStatus>;

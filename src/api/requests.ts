@@ -1,10 +1,10 @@
 /**
- * What a person asks a ProtectedVM to do once: annotations on it. The operator takes the annotation away when it is done or
- * refused, and says which in an event (SwitchedOver, SwitchoverRefused, FailedOver, FailoverRefused, Started, OwnerForced,
+ * One-time requests, as annotations of a ProtectedVM. The operator removes the annotation when the request is completed
+ * or refused, and records an event (SwitchedOver, SwitchoverRefused, FailedOver, FailoverRefused, Started, OwnerForced,
  * OverrideRefused, FaultsCleared, ClearRefused).
  */
 export const requestAnnotations = {
-  /** The name of the node that is to run the guest: a planned change of sides, without a gap for clients. */
+  /** The target node of a switchover, which pauses clients briefly. */
   switchoverTo: "twinrun.dev/switchover-to",
   /** The name of the node that is to lose the guest: its QEMU is killed and the standby takes over, as after a fault. */
   failoverFrom: "twinrun.dev/failover-from",
@@ -12,7 +12,7 @@ export const requestAnnotations = {
   start: "twinrun.dev/start",
   /** An OverrideRequest, encoded: a node is to own the guest although the quorum would not let it. */
   forceOwner: "twinrun.dev/force-owner",
-  /** `all`, or the COMPONENT, NODE or NODE/COMPONENT that may be used again although it failed again and again. */
+  /** `all`, or the COMPONENT, NODE or NODE/COMPONENT that may be used again although it failed repeatedly. */
   clearFaults: "twinrun.dev/clear-faults",
 } as const;
 
@@ -20,7 +20,7 @@ export const requestAnnotations = {
 export const LAST_OVERRIDE_ANNOTATION = "twinrun.dev/last-override";
 
 /**
- * A person takes it on himself that the guest runs nowhere and will not: for a site or a quorum that is lost for good.
+ * A quorum override, for a permanently lost site or quorum. The user vouches that the guest is not running and will not start.
  */
 export type OverrideRequest = {
   /** The user name as the API server knows it; the API server refuses any other name. */
@@ -65,45 +65,48 @@ function parseObject(text: string): Readonly<Record<string, unknown>> {
 }
 
 /**
- * On a ProtectedVM, and never taken away: whenever its value becomes another one (the time, for example), the standby is given a
- * whole copy once more, whatever both sides believe to have in common. The guest runs on meanwhile, unprotected.
+ * Persistent ProtectedVM annotation: any change of its value (a timestamp, for example) triggers a full resync,
+ * regardless of tracked changes. The guest keeps running meanwhile, unprotected.
  */
 export const FULL_RESYNC_ANNOTATION = "twinrun.dev/full-resync";
 
 /**
- * On a ProtectedVM, and never taken away: whenever its value becomes another one, the standby's memory and disks are compared
- * with the guest's while it runs on. `status.verification` says what came of it, and names the value.
+ * Persistent ProtectedVM annotation: any change of its value triggers a verification of the standby's memory and disks
+ * while the guest runs. `status.verification` reports the result with the value.
  */
 export const VERIFY_ANNOTATION = "twinrun.dev/verify";
 
 /**
- * On a ProtectedVM that is being deleted, "true": it need not wait until its owner's claims have what the guest
- * wrote last. That is lost then; and so is what the claims had before, if a copy into them was under way.
+ * Annotation of a terminating ProtectedVM: "true" skips the wait until the original PVCs have the guest's latest
+ * writes. These are lost, and so is the PVCs' previous content if a copy into them was in progress.
  */
 export const DISCARD_DISKS_ANNOTATION = "twinrun.dev/discard-disks";
 
 /**
- * Node annotation: `INTERFACE,...`, over which clients reach the guests of this node; counts instead of the agents' --uplink. While
- * one is down, guests go to the other node.
+ * Node annotation: `INTERFACE,...`, through which clients reach this node's guests; overrides the agents' --uplink.
+ * While one is down, guests move to the other node.
  */
 export const UPLINKS_ANNOTATION = "twinrun.dev/uplinks";
 
-/** Node annotation: PART,... whose faults are not told and move no guest, such as `disk/sdc`, or `fan` for all fans. */
+/** Node annotation: PART,... whose faults are not reported and move no guest, such as `disk/sdc`, or `fan` for all fans. */
 export const IGNORE_HARDWARE_ANNOTATION = "twinrun.dev/ignore-hardware";
 
 /**
- * Node annotation: how many MiB a second its replication links carry together. New guests are refused where checkpoints take
- * most of it, and guests that change more than their share of it are slowed down. Without it the most that was measured counts
- * for the first, and nobody is slowed down.
+ * Node annotation: the total bandwidth of its replication links, in MiB/s. New guests are refused if checkpoints use
+ * most of it, and guests that exceed their share are throttled. Without it, admission uses the measured peak and
+ * nothing is throttled.
  */
 export const LINK_CAPACITY_ANNOTATION = "twinrun.dev/replication-mib-per-second";
 
-/** Node annotation: `NAME=ADDRESS,...`, the node's replication links, the first one preferred; else its InternalIP. */
+/**
+ * Node annotation: `NAME=ADDRESS,...`, the node's replication links. Default: its InternalIP. The first link to connect
+ * carries the data until it fails.
+ */
 export const REPLICATION_LINKS_ANNOTATION = "twinrun.dev/replication-links";
 
 /**
- * Node annotation: the node is in maintenance, and the operator empties it. Whoever begins it writes who, when and why in JSON
- * (cluster/core/objects/maintenance.ts), and cordons the node; any other text is a reason.
+ * Node annotation: the node is in maintenance, and the operator drains it. The requester writes user, time and reason
+ * as JSON (cluster/core/objects/maintenance.ts) and cordons the node; any other text is treated as the reason.
  */
 export const MAINTENANCE_ANNOTATION = "twinrun.dev/maintenance";
 
@@ -114,7 +117,7 @@ export const SETTLED_ANNOTATION = "twinrun.dev/settled-for";
 export const ALLOW_RESTART_ANNOTATION = "twinrun.dev/allow-restart";
 
 /**
- * On the ProtectedVM, and never taken away: the `status.liveProtection.since` of a refusal after which the migration is to be tried
- * again. It says nothing about a later refusal.
+ * Persistent ProtectedVM annotation: the `status.liveProtection.since` of a refused migration to retry. It does not
+ * apply to later refusals.
  */
 export const TRY_AGAIN_ANNOTATION = "twinrun.dev/try-again";

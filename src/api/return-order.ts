@@ -1,6 +1,6 @@
 /** Identifies the recovery order of a failback. Separate from the schemas, because the courier must not load zod. */
 
-/** What a GuestPair names in place of a DRPolicy while its guest returns, and after that. */
+/** The policy name in a GuestPair during and after a failback. */
 export const RETURN_POLICY = "twinrun-return";
 
 /** A DRPolicy may have that name, too. */

@@ -9,7 +9,7 @@ const withDevices = (devices: string): string => running.replace("</devices>", `
 const withCpu = (cpu: string): string => running.replace(/<cpu [^]*<[/]cpu>/, cpu);
 
 describe("the description", () => {
-  test("names the machine type and the processor", () => {
+  test("names the machine type and the CPU", () => {
     const machine = parseRunningMachine(text);
     expect(machine).toMatchObject({ type: "pc-q35-9.2", cpuModel: "EPYC" });
     expect(machine.cpuFeatures).toContain("x2apic");

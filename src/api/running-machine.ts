@@ -1,8 +1,8 @@
 /**
- * The description of a machine as it runs, by which the hook makes another instance the same machine (live protection).
+ * Hardware description of a running VM, from which the hook configures an identical VMI (live protection).
  *
  * Two instances of one template differ: a disk that was plugged in has another address than one that was there at the start,
- * host-model is another processor on each node, and KubeVirt changes its defaults. QEMU loads a state only into the same machine.
+ * host-model is a different CPU on each node, and KubeVirt changes its defaults. QEMU loads a state only into the same machine.
  *
  * The text is JSON of {@link MachineFacts}. It comes from a tenant's pod and passes through an annotation, so it holds only what
  * machine-facts.ts allows, and no value can name a file or add an option to QEMU's command line. It needs no zod, for which the
@@ -26,9 +26,9 @@ export const RUNNING_MACHINE_TEXT_MAX = 32_768;
 export type RunningMachine = {
   /** The machine type with its version, such as `pc-q35-rhel9.6.0`. */
   readonly type: string;
-  /** Libvirt's name of the processor model; undefined for an emulated guest that has all that QEMU can emulate. */
+  /** Libvirt's name of the CPU model; undefined for an emulated guest that has all that QEMU can emulate. */
   readonly cpuModel: string | undefined;
-  /** The features that the processor has beyond those of its model. */
+  /** The features that the CPU has beyond those of its model. */
   readonly cpuFeatures: readonly string[];
   readonly facts: MachineFacts;
 };
@@ -42,7 +42,7 @@ const CPU_SET_PATTERN = /^[0-9,^-]{1,256}$/;
 
 /**
  * Describes the domain that `virsh dumpxml` prints of a guest that runs, in at most {@link RUNNING_MACHINE_TEXT_MAX} characters.
- * It has to be printed without flags: with `--migratable` libvirt prints host-model in place of the processor that the guest got.
+ * It has to be printed without flags: with `--migratable` libvirt prints host-model in place of the CPU that the guest got.
  * Throws a {@link RunningMachineFailure} that says why no other instance can be this machine, or an XmlFailure.
  */
 export function describeRunningMachine(domainXml: string): string {
@@ -52,23 +52,23 @@ export function describeRunningMachine(domainXml: string): string {
   const text = JSON.stringify(facts);
   const problem = findLengthProblem(text) ?? findMachineProblem(facts);
   if (problem !== undefined) {
-    throw notDescribable(`the machine of the guest cannot be described: ${problem}`);
+    throw notDescribable(`the VM's hardware cannot be described: ${problem}`);
   }
   return text;
 }
 
 function requireMovable(domain: XmlElement): void {
   if (domain.name !== "domain") {
-    throw notDescribable(`libvirt printed <${shorten(domain.name)}> in place of the guest's domain`);
+    throw notDescribable(`libvirt printed <${shorten(domain.name)}> in place of the VM's domain`);
   }
   const unknown = findChild(domain, "devices")?.children.find(({ name }) => !KNOWN_DEVICES.includes(name));
   if (unknown !== undefined) {
-    throw notDescribable(`the guest runs with a device that cannot follow it: ${shorten(unknown.name)}`);
+    throw notDescribable(`the VM runs with a device that cannot follow it: ${shorten(unknown.name)}`);
   }
   const mode = readAttribute(findChild(domain, "cpu"), "mode") ?? "custom";
   const isEmulated = readAttribute(domain, "type") === "qemu";
   if (mode !== "custom" && !(mode === "maximum" && isEmulated)) {
-    throw notDescribable(`the guest runs with the processor of its node (${shorten(mode)}), not with a named model`);
+    throw notDescribable(`the VM runs with the CPU of its node (${shorten(mode)}), not with a named model`);
   }
 }
 

@@ -4,7 +4,7 @@ import { buildSplitSitePair } from "../../test/fixtures/cluster/resources.ts";
 import { splitSitePairRows } from "../../test/fixtures/api/split-site-pair-rows.ts";
 import { parseSplitSitePair, splitSitePairResource } from "./split-site-pair.ts";
 
-describe("zod and the CRD take", () => {
+describe("zod and the CRD accept", () => {
   test.each(splitSitePairRows.taken)("$when", ({ object }) => {
     expectAccepted(splitSitePairResource, parseSplitSitePair, object);
   });
@@ -16,7 +16,7 @@ describe("zod and the CRD refuse", () => {
   });
 });
 
-describe("the CRD, which sees what was there before,", () => {
+describe("the CRD's transition rules:", () => {
   test.each(splitSitePairRows.changes)("$when", ({ before, after, refused }) => {
     expectChange(splitSitePairResource, {
       before: buildSplitSitePair(before),
@@ -26,6 +26,6 @@ describe("the CRD, which sees what was there before,", () => {
   });
 });
 
-test("ten milliseconds are allowed when nothing is said", () => {
+test("the default round-trip limit is ten milliseconds", () => {
   expect(parseSplitSitePair(buildSplitSitePair(), "object").spec.maxRoundTripMs).toBe(10);
 });

@@ -1,6 +1,6 @@
 /**
  * SplitSitePair: two sites that hold one side each of every guest placed by it, so that the loss of a whole site is the loss of
- * one side. The quorum belongs to a third place: the installation's, or quorum computers that are named here.
+ * one side. The quorum belongs at a witness site: the installation's, or quorum servers that are named here.
  */
 import { z } from "zod";
 import { parseInput } from "./checked-input.ts";
@@ -43,7 +43,7 @@ const sites = withRule(
     message: "must not select the same nodes twice",
   },
   ([one, other]) => one === undefined || other === undefined || !hasSameEntries(one.nodeSelector, other.nodeSelector),
-).describe("The two sites. A guest starts in the first.");
+).describe("The two sites. A VM starts in the first.");
 
 function hasSameEntries(one: Readonly<Record<string, string>>, other: Readonly<Record<string, string>>): boolean {
   const names = Object.keys(one);
@@ -57,18 +57,18 @@ const endpoint = text(261, "HOST:PORT").regex(
 
 const quorum = struct({
   preferred: sequence(endpoint, { min: 1, max: 4 }).describe(
-    "The address of the quorum computer at a third place. Several addresses are replicas with one store.",
+    "The address of the quorum server at a witness site. Several addresses are replicas with one store.",
   ),
   alternate: sequence(endpoint, { min: 1, max: 4 })
     .optional()
     .describe(
-      "A second quorum computer with its own store. A guest's record is moved there when a site does not reach the " +
-        "preferred quorum computer, but both sites reach the second one. It is moved back when both sites reach the preferred " +
-        "quorum computer again.",
+      "A second quorum server with its own store. A VM's record is moved there when a site does not reach the " +
+        "preferred quorum server, but both sites reach the second one. It is moved back when both sites reach the preferred " +
+        "quorum server again.",
     ),
 }).describe(
-  "Quorum computers for the guests of these sites, instead of the quorum of the installation. A guest keeps the " +
-    "quorum computers with which it was first started.",
+  "Quorum servers for the VMs of these sites, instead of the quorum of the installation. A VM keeps the " +
+    "quorum servers with which it was first started.",
 );
 
 const spec = struct({
@@ -78,53 +78,53 @@ const spec = struct({
     .default(10)
     .describe(
       "The longest round trip between the sites, in milliseconds. Every acknowledgement takes one round trip, so it " +
-        "adds to the latency of guests. If it is longer, the condition RoundTripWithinBound is False, and no new guest is " +
+        "adds to the latency of VMs. If it is longer, the condition RoundTripWithinBound is False, and no new VM is " +
         "placed on these sites.",
     ),
 }).describe("The nodes of the sites, and how far apart the sites may be.");
 
 const status = struct({
-  observedGeneration: counter().optional().describe("The metadata.generation that this status is about."),
+  observedGeneration: counter().optional().describe("The metadata.generation that this status reflects."),
   conditions: listByKey(condition, "type", { max: 32 })
     .optional()
-    .describe(`What there is to know: ${SPLIT_SITE_PAIR_CONDITION_TYPES.join(", ")}.`),
+    .describe(`Condition types: ${SPLIT_SITE_PAIR_CONDITION_TYPES.join(", ")}.`),
   sites: listByKey(
     struct({
       name: shortName().describe("The name of the site."),
       nodesCount: counter().describe("How many nodes the site has."),
-      fitNodesCount: counter().describe("How many of these nodes can take a side of a guest now."),
+      fitNodesCount: counter().describe("How many of these nodes can take a replica of a VM now."),
       quorums: listByKey(
         struct({
           seat: oneOf(["preferred", "alternate"]).describe("The role of the quorum server."),
           reachable: z
             .boolean("true or false")
-            .describe("Whether all guests with a side in this site reach the quorum."),
+            .describe("Whether all VMs with a replica in this site reach the quorum."),
           latencyMs: measure()
             .optional()
             .describe("The longest time that a request to the quorum takes, in milliseconds."),
-          guestsCount: counter().describe("How many guests with a side in this site have their record in the quorum."),
+          guestsCount: counter().describe("How many VMs with a replica in this site have their record in the quorum."),
         }),
         "seat",
         { max: 2 },
       )
         .optional()
-        .describe("The quorums as this site sees them; absent while no guest has a side in this site."),
+        .describe("The quorums as this site sees them; absent while no VM has a replica in this site."),
     }),
     "name",
     { max: 2 },
   )
     .optional()
     .describe("The state of each site."),
-  guestsCount: counter().optional().describe("How many guests use this SplitSitePair."),
+  guestsCount: counter().optional().describe("How many VMs use this SplitSitePair."),
   links: listByKey(
     struct({
       name: shortName().describe("The name of the link."),
-      guestsCount: counter().describe("How many guests have this link."),
-      aliveCount: counter().describe("For how many of these guests the link works."),
-      dataCount: counter().describe("For how many of these guests checkpoints use the link."),
+      guestsCount: counter().describe("How many VMs have this link."),
+      aliveCount: counter().describe("For how many of these VMs the link works."),
+      dataCount: counter().describe("For how many of these VMs checkpoints use the link."),
       roundTrip: struct({ p50Ms: measure().describe("The median."), p99Ms: measure().describe("The 99th percentile.") })
         .optional()
-        .describe("The longest round trip of any guest in the last minute, in milliseconds."),
+        .describe("The longest round trip of any VM in the last minute, in milliseconds."),
     }),
     "name",
     { max: 16 },
@@ -134,7 +134,7 @@ const status = struct({
   roundTripMs: measure()
     .optional()
     .describe(
-      "The median round trip of each guest over its best link, and of these the longest, in milliseconds. Absent while " +
+      "The median round trip of each VM over its best link, and of these the longest, in milliseconds. Absent while " +
         "none is measured. Written every ten seconds at most.",
     ),
 }).describe("The state of the two sites.");
@@ -144,7 +144,7 @@ const splitSitePairObject = objectOf("SplitSitePair", spec, status);
 export type SplitSitePair = z.output<typeof splitSitePairObject>;
 export type SplitSitePairStatus = z.output<typeof status>;
 
-/** A SplitSitePair with its defaults; `subject` says where it comes from. Throws InputFailure with every mistake. */
+/** Parses a SplitSitePair and applies defaults; `subject` names its source. Throws InputFailure with all errors. */
 export function parseSplitSitePair(value: unknown, subject: string): SplitSitePair {
   return parseInput(splitSitePairObject, value, subject);
 }
@@ -155,26 +155,26 @@ export const splitSitePairResource: CustomResource = {
   shortNames: ["ssp"],
   categories: ["twinrun"],
   scope: "Cluster",
-  description: "Two sites. Every guest that uses the SplitSitePair has one side in each of them.",
+  description: "Two sites. Every VM that uses the SplitSitePair has one replica in each of them.",
   spec,
   status,
   columns: [
     {
       name: "Ready",
       type: "string",
-      description: "Whether both sites can take a side of a guest.",
+      description: "Whether both sites can take a replica of a VM.",
       jsonPath: '.status.conditions[?(@.type=="Ready")].status',
     },
     {
       name: "Guests",
       type: "integer",
-      description: "How many guests use it.",
+      description: "How many VMs use it.",
       jsonPath: ".status.guestsCount",
     },
     {
       name: "Round trip ms",
       type: "number",
-      description: "The longest round trip of a guest's best link, in milliseconds.",
+      description: "The longest round trip of a VM's best link, in milliseconds.",
       jsonPath: ".status.roundTripMs",
     },
     {

@@ -4,7 +4,7 @@ import { failureWith, type Names, textWith } from "../../test/fixtures/messages.
 import { listByKey, sequence, struct, text, textMap, time, wholeNumber } from "./fields.ts";
 import { encodeStructural, openObject, withRule, withTransitionRule } from "./structural.ts";
 
-test("limits, defaults, descriptions and requirements go over", () => {
+test("limits, defaults, descriptions and requirements are converted", () => {
   const schema = struct({
     cores: wholeNumber(1, 8).default(2).describe("Processors."),
     since: time(),
@@ -21,7 +21,7 @@ test("limits, defaults, descriptions and requirements go over", () => {
   });
 });
 
-test("an object of somebody else's is kept whole, its named fields are checked", () => {
+test("an open object preserves unknown fields and validates named ones", () => {
   expect(encodeStructural(openObject({ name: text(9) }))).toEqual({
     type: "object",
     required: ["name"],
@@ -31,7 +31,7 @@ test("an object of somebody else's is kept whole, its named fields are checked",
   expect(encodeStructural(openObject({}))).toEqual({ type: "object", "x-kubernetes-preserve-unknown-fields": true });
 });
 
-test("a default of {} is spelled out, for the API server applies rules to it as it stands", () => {
+test("a default of {} is expanded, because the API server applies rules to it as is", () => {
   const inner = struct({ size: wholeNumber(1, 9).default(3), name: text(9).optional() });
   const schema = struct({
     outer: struct({ inner: inner.prefault({}), list: sequence(inner, { max: 2 }) })
@@ -46,7 +46,7 @@ test("a default of {} is spelled out, for the API server applies rules to it as 
   });
 });
 
-test("a rule is kept by zod and by CEL; rules add up and survive defaults and descriptions", () => {
+test("a rule is enforced by zod and by CEL; rules add up and survive defaults and descriptions", () => {
   const range = struct({ low: wholeNumber(0, 9), high: wholeNumber(0, 9) });
   const inOrder = {
     rule: "self.low <= self.high",
@@ -66,7 +66,7 @@ test("a rule is kept by zod and by CEL; rules add up and survive defaults and de
   expect(issue).toMatchObject({ path: ["range", "low"], message: "must not be greater than high" });
 });
 
-test("lists say how several writers share them", () => {
+test("lists declare their merge strategy", () => {
   const item = struct({ node: text(63) });
   expect(
     encodeStructural(struct({ order: sequence(item, { max: 2 }), sides: listByKey(item, "node", { max: 2 }) })),
@@ -80,7 +80,7 @@ test("lists say how several writers share them", () => {
   expect(listByKey(item, "node", { max: 2 }).safeParse(twice).error?.issues).toMatchObject([{ message: textWith() }]);
 });
 
-describe("what the API server would refuse or drop without a word is found here, with its path", () => {
+describe("a schema that the API server would reject or silently prune fails with its path", () => {
   test.each<{ when: string; schema: z.ZodType; says: Names }>([
     { when: "a text has no greatest length", schema: z.string(), says: "/list/items" },
     { when: "a union", schema: z.union([z.int(), z.boolean()]), says: "/list/items" },

@@ -1,9 +1,9 @@
 /**
- * zod in; the schema of a CustomResourceDefinition out (apiextensions.k8s.io/v1 JSONSchemaProps, structural).
+ * Conversion of zod schemas to structural CRD schemas (apiextensions.k8s.io/v1 JSONSchemaProps).
  *
- * z.toJSONSchema does most of it. What it cannot know is done here: a handful of rewrites, rules that zod checks in code and
- * the API server by CEL, and laws that a schema must keep. The API server drops keywords it does not know without a word and
- * refuses the rest only at installation, so a broken law is an assertion that names the path: it is a bug of ours.
+ * z.toJSONSchema does most of it. This file adds a few rewrites, rules that zod checks in code and the API server in
+ * CEL, and schema invariants. The API server silently drops unknown keywords and rejects other errors only at
+ * installation, so a violated invariant is an assertion that names the path: it is a bug in Twinrun.
  */
 import { z } from "zod";
 import { assert } from "../lib/assert.ts";
@@ -32,12 +32,12 @@ function addRule<S extends z.ZodType>(schema: S, described: S, cel: CelRule): S 
   return schema.meta({ ...meta, [VALIDATIONS]: [...earlier, cel] });
 }
 
-/** An object of somebody else's: what is in `shape` is ours to check, everything else is kept as it is. */
+/** A third-party object: fields in `shape` are validated, all others are preserved. */
 export function openObject<Shape extends z.core.$ZodLooseShape>(shape: Shape): z.ZodObject<Shape, z.core.$loose> {
   return z.looseObject(shape, { error: "an object" }).meta({ "x-kubernetes-preserve-unknown-fields": true });
 }
 
-/** The structural schema of what a person writes: fields with a default are not required. */
+/** The structural schema of user input: fields with a default are not required. */
 export function encodeStructural(schema: z.ZodType): SchemaNode {
   const root = z.toJSONSchema(schema, {
     target: "openapi-3.0",
@@ -55,8 +55,8 @@ export function encodeStructural(schema: z.ZodType): SchemaNode {
 }
 
 /**
- * A default of `{}` becomes what it stands for. The API server fills in the defaults inside only when an object is written; at
- * installation it holds the default against the CEL rules as it stands, and a rule about a field that is not there fails.
+ * Expands a default of `{}`. The API server applies nested defaults only when an object is written; at installation it
+ * checks the default against the CEL rules as is, and a rule about a missing field fails.
  */
 function withWholeDefaults(node: SchemaNode): SchemaNode {
   const properties = mapValues(
@@ -72,7 +72,7 @@ function withWholeDefaults(node: SchemaNode): SchemaNode {
   };
 }
 
-/** The properties have whole defaults already. */
+/** The properties' defaults are already expanded. */
 function fillIn(properties: Readonly<Record<string, SchemaNode>>, value: unknown): unknown {
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
     return value;
@@ -146,7 +146,7 @@ const LAWS: readonly Law[] = [
     isBroken: (node) => node["properties"] !== undefined && node["additionalProperties"] !== undefined,
   },
   {
-    says: "needs a greatest length: the API server estimates the cost of CEL rules by it",
+    says: "needs a maximum length: the API server estimates the cost of CEL rules by it",
     isBroken: (node) =>
       (isText(node) && hasOpenEnd(node) && node["maxLength"] === undefined) ||
       (node["type"] === "array" && node["maxItems"] === undefined) ||

@@ -1,4 +1,4 @@
-/** The result of comparing a standby with its guest, as it stands in the status of GuestPairs and ProtectedVMs. */
+/** The result of verifying a standby against its primary, in the status of GuestPairs and ProtectedVMs. */
 import { type z } from "zod";
 import { counter, measure, struct, text, time } from "./fields.ts";
 
@@ -17,20 +17,18 @@ export const verification = struct({
     at: time().describe("When the comparison ended."),
     epoch: counter().describe("The newest checkpoint that was compared."),
     comparedBytes: counter().describe(
-      "How many bytes of memory and disks were compared; of the disks alone if the standby has no memory of the guest.",
+      "How many bytes of memory and disks were compared; of the disks alone if the standby has no memory of the VM.",
     ),
     differingBytes: counter().describe("How many bytes differed at the standby. They were copied again."),
     leftBytes: counter().describe("How many of these bytes still differed after they were copied again."),
-    unknownBytes: counter().describe(
-      "How many bytes could not be compared, because the guest wrote there all the time.",
-    ),
+    unknownBytes: counter().describe("How many bytes could not be compared, because the VM wrote there all the time."),
     asked,
   })
     .optional()
     .describe("The last comparison that was completed."),
   refusal: struct({
     at: time().describe("When the comparison was refused or aborted."),
-    message: text(1_024).describe("Why, with the remedy."),
+    message: text(1_024).describe("Why, with the fix."),
     asked,
   })
     .optional()

@@ -1,9 +1,9 @@
 /**
- * What the operator, the hook and the agent agree on about a protected VirtualMachineInstance of KubeVirt.
+ * Contract between the operator, the hook and the agent for a protected VirtualMachineInstance of KubeVirt.
  *
  * The operator writes the annotations before it creates the VMI; KubeVirt hands the whole VMI to the hook, which edits the
  * domain by them; the agent finds that QEMU by its environment and its second monitor. They are fixed for the life of a VMI:
- * a standby that took over keeps `standby`, for it says in what shape its QEMU was started.
+ * a standby that took over keeps `standby`, because it records how its QEMU was started.
  */
 
 /** Annotations of the VMI (of a VM's template, where there is a VM). */
@@ -14,13 +14,13 @@ export const vmiAnnotations = {
   startedAs: "twinrun.dev/started-as",
   /** `NAMESPACE/NAME` of the ProtectedVM; for the operator and for people. */
   protectedVm: "twinrun.dev/protected-vm",
-  /** The machine that the instance has to be, because the guest was started elsewhere as that one (running-machine.ts). */
+  /** The hardware that the VMI must match, because the guest was started with it elsewhere (running-machine.ts). */
   runningMachine: "twinrun.dev/running-machine",
   /** The TSC frequency of the running VM in Hz, which replaces the one that KubeVirt gives this instance. */
   tscFrequency: "twinrun.dev/tsc-frequency",
 } as const;
 
-/** The label of whatever the operator makes for a guest, so that it finds all of it again: the guest's name. */
+/** Label with the guest's name, on every object that the operator creates for it. */
 export const GUEST_LABEL = "twinrun.dev/guest";
 
 /** The label of an instance that gets its hook by KubeVirt's Plugin; the chart's Plugin and admission policy select by it. */
