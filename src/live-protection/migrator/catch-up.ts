@@ -1,11 +1,11 @@
 /**
- * Keeps the guest running until the target has read the first pass over its memory.
+ * Catch-up phase: keeps the guest running until the target has read the first memory pass.
  *
- * QEMU takes for sent what is still in the buffers of the sockets. An empty page is nine bytes there, and costs the target a page
- * fault, so a few megabytes of buffers can hold seconds of its work. That time would be part of the pause.
+ * QEMU counts data in socket buffers as sent. A zero page is nine bytes there and costs the target a page fault, so a
+ * few megabytes of buffers can hold seconds of work, which would add to the pause.
  *
- * The first pass also takes processors from the guest. It gets a rest afterwards, so that requests which the copy has slowed down
- * do not wait for the pause as well.
+ * The first pass also takes CPU time from the guest. A cooldown follows, so that requests which the copy has delayed do
+ * not wait for the pause as well.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type LinkMessage } from "../core/switch/link-messages.ts";
@@ -15,7 +15,7 @@ import { type MemoryRelay } from "./relay.ts";
 /** The relay empties the socket of the source's QEMU in this time. */
 const REFILL_MS = 5;
 const REST_MS = 300;
-/** A round with less shows that QEMU has sent what the guest changed in its rest. A busy guest has no such round. */
+/** A smaller round shows that QEMU has sent the pages dirtied during the cooldown. A busy guest has no such round. */
 const SMALL_ROUND_BYTES = 128 * 1024;
 const ROUNDS_MAX = 10;
 

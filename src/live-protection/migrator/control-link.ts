@@ -1,11 +1,13 @@
-/** The connection on which two migrators talk (live-protection/core/switch/link-messages.ts). Silence ends it as a break does. */
+/**
+ * Control connection between two migrators (live-protection/core/switch/link-messages.ts). It closes when heartbeats stop.
+ */
 import { type TLSSocket } from "node:tls";
 import { LineSplitter } from "../../platform/net/line-splitter.ts";
 import { type LinkMessage, parseLinkMessage } from "../core/switch/link-messages.ts";
 import { startLateTimer } from "../../platform/telemetry/late-timer.ts";
 
 const BEAT_MS = 500;
-/** A link that dies in the switch keeps the guest standing for this long. A false alarm costs the whole copy. */
+/** A link failure during the switch pauses the guest for this long. A false positive discards the entire copy. */
 const SILENCE_MS = 5_000;
 const LINE_BYTES_MAX = 512 * 1024;
 
@@ -51,7 +53,7 @@ export class ControlLink {
   #awaitWord(): void {
     this.#stopWaiting();
     this.#stopWaiting = startLateTimer(SILENCE_MS, () => {
-      this.#socket.destroy(new Error(`nothing was heard of the other node for ${SILENCE_MS / 1_000} s`));
+      this.#socket.destroy(new Error(`nothing was received from the other node for ${SILENCE_MS / 1_000} s`));
     });
   }
 

@@ -24,12 +24,12 @@ export type DiskMirrorsOptions = {
 
 export type MirrorProgress = {
   readonly totalBytes: number;
-  /** What the target lacks. A disk whose mirror has not begun counts whole. */
+  /** Bytes not yet at the target. A disk whose mirror has not started counts in full. */
   readonly backlogBytes: number;
   readonly sentBytes: number;
   /** Whether all mirrors that were started have caught up once. */
   readonly isReady: boolean;
-  /** Whether a mirror still zeroes its target, of which QEMU tells no progress. */
+  /** Whether a mirror still zeroes its target, for which QEMU reports no progress. */
   readonly isZeroing: boolean;
 };
 
@@ -82,7 +82,7 @@ export class DiskMirrors {
     };
   }
 
-  /** For a guest that stands still: resolves when the target has all of its disks, and never if a mirror fails. */
+  /** For a paused guest: resolves when the target has all of its disks, and never if a mirror fails. */
   async complete(): Promise<void> {
     this.#isCompleting = true;
     // Cancelling a mirror that is ready completes it, and leaves the guest on its own disk.
@@ -94,7 +94,7 @@ export class DiskMirrors {
     );
   }
 
-  /** Takes an event of QEMU. Returns why a mirror has failed, if the event says so. */
+  /** Handles a QMP event. Returns the error if a mirror has failed. */
   takeEvent({ event, data: { device, error } }: QmpEvent): string | undefined {
     const completed = typeof device === "string" ? this.#completed.get(device) : undefined;
     if (completed === undefined || !["BLOCK_JOB_COMPLETED", "BLOCK_JOB_CANCELLED"].includes(event)) {

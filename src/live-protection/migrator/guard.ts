@@ -1,6 +1,7 @@
 /**
- * A QEMU that has stopped its guest for the switch waits for its migrator for ever. The guard is a shell that cancels the
- * migration if the migrator dies: it reads a pipe from the migrator, and has a connection to libvirt with the command ready.
+ * Migration guard: a shell that cancels the migration if the migrator dies, because a QEMU that has paused its guest
+ * for the switch would wait forever. It reads a pipe from the migrator, and holds a libvirt connection with the command
+ * prepared.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -11,18 +12,18 @@ import { LibvirtMonitor, type LibvirtPlace } from "../../platform/qemu/libvirt-m
 import { ANNOUNCE } from "../../platform/qemu/standby.ts";
 import { type Log } from "../../platform/telemetry/log.ts";
 
-/** libvirt drops the command of a client that has hung up, so the shell stays for a moment. */
+/** libvirt drops the command of a client that has disconnected, so the shell stays for a moment. */
 const SCRIPT = 'read -r word || { printf "$0"; sleep 10; }';
 /** Where the chart mounts the node's control groups, and where they are without a container. */
 const CONTROL_GROUPS = ["/host/cgroup", "/sys/fs/cgroup"];
 
-/** Returns what dismisses the guard. */
+/** Returns a function that stops the guard. */
 export async function startGuard(place: LibvirtPlace, qemuPid: number, log: Log): Promise<() => void> {
   const monitor = await LibvirtMonitor.open(place);
   try {
     const { socket, bytes } = monitor.prepareCommands([
       { command: "migrate_cancel", args: {} },
-      // The target may have told switches that the guest is there. The later rounds come when the guest runs again.
+      // The target may have announced the guest's MAC addresses. The later rounds are sent once the guest runs again.
       { command: "announce-self", args: ANNOUNCE },
     ]);
     const escaped = [...bytes].map((byte) => `\\${byte.toString(8).padStart(3, "0")}`).join("");
@@ -39,7 +40,7 @@ export async function startGuard(place: LibvirtPlace, qemuPid: number, log: Log)
     } catch (error) {
       log.warn(
         { error },
-        "the guard stays in the agent's container: if that ends in the switch, the guest waits for the next",
+        "the guard stays in the agent's container: if that exits during the switch, the VM is paused until the next agent starts",
       );
     }
     return () => {

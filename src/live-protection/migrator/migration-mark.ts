@@ -1,6 +1,6 @@
 /**
- * migration.json in a guest's run directory: how far a migrator has come. Each stage is written before the step that it names, so the
- * next migrator knows what it may have to undo, and the agent knows whether an engine may start.
+ * Migration journal (migration.json in a guest's run directory). Each stage is written before its step, so the next
+ * migrator knows what it may have to undo, and the agent knows whether an engine may start.
  */
 import { join } from "node:path";
 import {

@@ -1,4 +1,4 @@
-/** What the migrators of both sides have around them: the quorum, the mark, the way to the agent, and fail points. */
+/** Context shared by source and target migrators: the quorum client, the journal, IPC to the agent, and fail points. */
 import { existsSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -40,7 +40,7 @@ export class MigratorContext {
   readonly credentials: TlsCredentials;
   readonly log: Log;
   readonly identity: SwitchIdentity;
-  /** What an earlier migrator has left in this attempt. */
+  /** The journal of an earlier migrator in this attempt. */
   readonly found: MigrationMark | undefined;
   /** The record as it was last seen. */
   record: QuorumRecord | undefined;
@@ -68,13 +68,13 @@ export class MigratorContext {
     return this.#mark.stage;
   }
 
-  /** Why the quorum cannot be asked; undefined while it can, or has not had the time to answer. */
+  /** The quorum's connection error; undefined while it is reachable or still connecting. */
   get quorumProblem(): string | undefined {
     const isEarly = monotonicMs() - this.#startedAtMs < CONNECTED_WITHIN_MS;
     return this.#seats.reachable || isEarly ? undefined : (this.#seats.problem ?? "it does not answer");
   }
 
-  /** Throws if the mark cannot be written. */
+  /** Throws if the journal cannot be written. */
   keepStage(stage: MigrationMark["stage"], qemu: MigrationQemu | null = this.#mark.qemu): void {
     const mark = { ...this.#mark, stage, qemu };
     writeMigrationMark(this.config.runDirectory, mark);
@@ -84,7 +84,7 @@ export class MigratorContext {
   async askQuorum(effect: QuorumEffect): Promise<QuorumEvent> {
     if (effect.tag === "ask") {
       const outcome = await this.#seats.ask(effect.request);
-      this.log.info({ change: effect.request.change.tag, outcome: outcome.tag }, "the quorum was asked");
+      this.log.info({ change: effect.request.change.tag, outcome: outcome.tag }, "quorum request completed");
       const isDecided = outcome.tag === "granted" || outcome.tag === "refused";
       this.record = isDecided ? outcome.record : this.record;
       return { tag: "answered", answer: isDecided ? outcome : { tag: outcome.tag } };
@@ -98,12 +98,12 @@ export class MigratorContext {
     return { tag: "recordRead", record: reading.record };
   }
 
-  /** Records a person's override, unless the record has it already. The machine acts on the next record that it reads. */
+  /** Records a user's override, unless the record has it already. The machine acts on the next record that it reads. */
   async force({ term, ...override }: Override): Promise<void> {
     const { guest, peerNode } = this.config;
     if (this.record?.override?.at !== override.at) {
       const outcome = await this.#seats.force(guest, { tag: "force", peer: peerNode, term, override });
-      this.log.warn({ override, outcome: outcome.tag }, "a person makes this side the owner");
+      this.log.warn({ override, outcome: outcome.tag }, "a user has forced this replica to be the owner");
     }
   }
 
@@ -121,18 +121,18 @@ export class MigratorContext {
   }
 
   /**
-   * Waits until the guest has warmed up in its new QEMU. What follows a move needs much processor time (engines start, a pod ends,
-   * another one is made), and on a host that is short of it the guest would stay silent for seconds after its pause.
+   * Waits until the guest has warmed up in its new QEMU. The work after a move is CPU-intensive (engines start, pods
+   * are replaced), and on a busy host the guest would stay unresponsive for seconds after its pause.
    */
   letGuestSettle(): Promise<void> {
     return sleep(SETTLE_MS);
   }
 
-  /** Ends the process with an outcome, which is kept first: no migrator runs in this attempt again. */
+  /** Persists the outcome and exits: no migrator runs in this attempt again. */
   async end(news: MigrationNews): Promise<void> {
     const outcome = this.#complete(news);
     writeMigrationMark(this.config.runDirectory, { ...this.#mark, outcome });
-    this.log.info({ ...outcome, machine: undefined }, "the migration is over on this side");
+    this.log.info({ ...outcome, machine: undefined }, "the migration has finished on this node");
     await this.#options.tellAgent({ tag: "report", report: outcome });
     this.#options.exit();
   }

@@ -3,7 +3,7 @@
  *
  *   disks    one mirror job after the other (disk-mirrors.ts)
  *   memory   QEMU's own migration, which stops the guest once the target has caught up (catch-up.ts), and then waits
- *   switch   the mirrors complete, and the migration goes on with the rest of the memory and the state of the devices
+ *   switch   the mirrors complete, and the migration continues with the rest of the memory and the state of the devices
  */
 import { type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -50,15 +50,15 @@ export type OutgoingCopyOptions = {
 const LOOK_MS = 250;
 const NEAR_MS = 1_500;
 const NO_LIMIT = 2 ** 40;
-/** The guest stands still for at most this long, and four times its pause, until the target has it. */
+/** The target must have the guest within this time plus four times the maximum pause. */
 const SWITCH_SLACK_MS = 5_000;
-/** What even a slow volume takes in a millisecond of the pause. */
+/** Write throughput that even a slow volume achieves during the pause. */
 const BACKLOG_BYTES_PER_MS = 32 * 1024;
 
 export class OutgoingCopy {
   /** When QEMU stopped the guest, in ms of Unix time. */
   stoppedAtMs: number | undefined;
-  /** Takes the guard away; see guard.ts. */
+  /** See guard.ts. */
   dismissGuard = (): void => undefined;
   readonly #options: OutgoingCopyOptions;
   readonly #over = new AbortController();
@@ -83,7 +83,7 @@ export class OutgoingCopy {
     this.#dialer = new TargetDialer(options.context, this.#over.signal);
   }
 
-  /** Whether the guest has stood still ever since its state was sent. */
+  /** Whether the guest has been paused ever since its state was sent. */
   get isWaiting(): boolean {
     return this.#relay?.isWaiting === true;
   }
@@ -110,7 +110,7 @@ export class OutgoingCopy {
     this.#link?.send(message);
   }
 
-  /** Closes all connections. QEMU gives its migration up then, unless it waits for the switch or is frozen. */
+  /** Closes all connections. QEMU then aborts its migration, unless it waits for the switch or is frozen. */
   hangUp(): void {
     this.#stopSwitchTimer();
     this.#over.abort();
@@ -122,7 +122,7 @@ export class OutgoingCopy {
     }
   }
 
-  /** Tells of the failure, and returns the error that ends the copy. */
+  /** Reports the failure, and returns the error that ends the copy. */
   #giveUp(reason: StayReason, message: string, more?: Partial<HopelessCopy>): Error {
     this.#fail(reason, message, more);
     return new Error(message);
@@ -165,7 +165,7 @@ export class OutgoingCopy {
       },
       onWaiting: (why) => {
         context.log.debug({ why }, "the target does not answer yet");
-        onNews({ message: `waiting for the instance on ${context.config.peerNode}, and for a link to its agent` });
+        onNews({ message: `waiting for the VMI on ${context.config.peerNode}, and for a link to its agent` });
       },
     });
     this.#link = link;
@@ -194,10 +194,10 @@ export class OutgoingCopy {
       ...qemu.findBlockers((await monitor.execute("query-version", {})).qemu),
       ...(migration["blocked-reasons"] ?? []),
       ...(isMigrating(migration) ? ["another migration is under way"] : []),
-      ...(status === "running" ? [] : [`the guest does not run (${status})`]),
+      ...(status === "running" ? [] : [`the VM does not run (${status})`]),
     ];
     if (blockers.length > 0) {
-      throw this.#giveUp("MigrationBlocked", `QEMU cannot migrate the guest: ${blockers.join("; ")}`);
+      throw this.#giveUp("MigrationBlocked", `QEMU cannot migrate the VM: ${blockers.join("; ")}`);
     }
   }
 
@@ -237,31 +237,33 @@ export class OutgoingCopy {
     }
   }
 
-  /** QEMU flushes the mirrors before it tells of the switch, so a target that hangs keeps the guest standing from here on. */
+  /** QEMU flushes the mirrors before it reports the switch, so a hung target keeps the guest paused from here on. */
   #takeStop(atMs: number): void {
     const patienceMs = SWITCH_SLACK_MS + 4 * this.#options.context.config.order.maxPauseMs;
     this.stoppedAtMs = atMs;
     this.#stopSwitchTimer();
     this.#stopSwitchTimer = startLateTimer(patienceMs, () => {
-      this.#fail("TargetLost", `the other node did not have the guest ${patienceMs} ms after it was stopped`);
+      this.#fail("TargetLost", `the other node did not have the VM ${patienceMs} ms after it was stopped`);
     });
   }
 
   #takeMigrationStatus(status: unknown): void {
     if (!this.#hasMigrated) {
       // QEMU aborts if a migration ends while a mirror of ours still writes.
-      this.#fail("MigrationBlocked", "another migration of the guest has begun");
+      this.#fail("MigrationBlocked", "another migration of the VM has begun");
     } else if (status === "pre-switchover") {
       this.#isSwitching = true;
       this.#stopped.resolve();
     } else if (status === "failed") {
-      this.#fail("TargetLost", "QEMU's migration has failed; the log of the new instance's QEMU may say why");
+      this.#fail("TargetLost", "QEMU's migration has failed; the log of the new VMI's QEMU may say why");
     } else if (status === "cancelling") {
       this.#fail("Interrupted", "somebody has cancelled QEMU's migration");
     }
   }
 
-  /** The start of a mirror holds QEMU up until the others have no request under way, which is long while one zeroes its target. */
+  /**
+   * Starting a mirror blocks QEMU until the others have no request in flight, which takes long while one zeroes its target.
+   */
   async #copyDisks(mirrors: DiskMirrors): Promise<void> {
     const { context } = this.#options;
     await this.#assertMigratable();
@@ -290,7 +292,7 @@ export class OutgoingCopy {
       this.#relay = new MemoryRelay(near, far);
       void (names.includes("switchover-ack") ? this.#catchUp.run(this.#relay) : undefined);
     });
-    await mirrors.liftLimits(); // What a mirror lacks in the end lengthens the pause.
+    await mirrors.liftLimits(); // Any remaining backlog lengthens the pause.
     this.dismissGuard = await startGuard(qemu.libvirt, qemu.process.pid, context.log);
     this.#over.signal.throwIfAborted();
     context.keepStage("memory");
@@ -306,11 +308,13 @@ export class OutgoingCopy {
     this.#hasMigrated = true;
     await monitor.execute("migrate", { uri: `unix:${socket.inQemu}` });
     await context.passPoint("memory");
-    // A look that is under way when the guest stops must not delay the switch.
+    // A poll that is in flight when the guest stops must not delay the switch.
     await this.#unlessOver(Promise.race([this.#stopped.promise, this.#followMemory(mirrors)]));
   }
 
-  /** QEMU chooses the moment of the switch by memory alone. It gets next to no pause while the mirrors lack more than one carries. */
+  /**
+   * QEMU times the switch by memory alone, so it gets a minimal downtime limit while the disk backlog would not fit the pause.
+   */
   async #limitPause(backlogBytes: number): Promise<void> {
     const { bytesPerSecond = NO_LIMIT, order } = this.#options.context.config;
     const limitMs =
@@ -339,7 +343,7 @@ export class OutgoingCopy {
       return isReady;
     }
     if (status !== "running") {
-      throw this.#giveUp("MigrationBlocked", `the guest has stopped running (${status})`);
+      throw this.#giveUp("MigrationBlocked", `the VM has stopped running (${status})`);
     }
     this.#track = trackCopy(isZeroing ? undefined : this.#track, sample);
     this.#options.onNews({ phase, message: undefined, ...tellProgress(this.#track) });

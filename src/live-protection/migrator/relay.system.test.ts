@@ -40,7 +40,7 @@ async function openWay() {
   return { source, target, relay, incoming: new IncomingMemory(targetNear, targetFar) };
 }
 
-test("a relay that is held again and again while its link is full loses no byte", async () => {
+test("a relay that is paused repeatedly while its link is full loses no byte", async () => {
   const { source, target, relay, incoming } = await openWay();
   const memory = randomBytes(8 * 2 ** 20);
   const stream = Buffer.concat([head, memory]);

@@ -72,7 +72,7 @@ export class IncomingMemory {
     far.on("data", (chunk: Buffer) => (this.#receivedBytes += chunk.length));
   }
 
-  /** Resolves when `bytes` have come and QEMU has read all that came, or when QEMU has hung up. */
+  /** Resolves when `bytes` have come and QEMU has read all that came, or when QEMU has disconnected. */
   async drain(bytes: number): Promise<void> {
     while (!this.#near.destroyed && (this.#receivedBytes < bytes || this.#hasUnreadBytes())) {
       await sleep(DRAIN_LOOK_MS);
@@ -99,7 +99,7 @@ export class MemoryRelay {
 
   constructor(near: Socket, far: Socket) {
     this.#near = near;
-    // Node's pipe is not used, because it resumes the socket by itself while the relay is held.
+    // Node's pipe is not used, because it resumes the socket by itself while the relay is paused.
     const send = (chunk: Buffer): void => {
       this.#sentBytes += chunk.length;
       collectBuffers(chunk);
@@ -128,7 +128,7 @@ export class MemoryRelay {
   }
 
   /**
-   * Whether QEMU still waits for the end of its migration. It shuts this socket before it lets the guest go on, so a guest whose
+   * Whether QEMU still waits for the end of its migration. It shuts this socket before it resumes the guest, so a guest whose
    * socket is open has not run since its state was sent.
    */
   get isWaiting(): boolean {

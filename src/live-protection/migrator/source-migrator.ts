@@ -1,4 +1,4 @@
-/** Carries out what the source's machine decides (live-protection/core/switch/source.ts). */
+/** Effect runner for the source state machine (live-protection/core/switch/source.ts). */
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { killProcess } from "../../platform/linux/linux-process.ts";
 import { unreachable } from "../../lib/assert.ts";
@@ -22,8 +22,8 @@ import { type MigrationNews, type MigratorContext } from "./migrator-context.ts"
 import { OutgoingCopy } from "./outgoing-copy.ts";
 import { SourceQemu } from "./source-qemu.ts";
 
-const CALLED_OFF: Stay = { reason: "CalledOff", message: "the migration was called off" };
-const AGENT_STOPS: Stay = { reason: "Interrupted", message: "the agent of the guest's node was stopped" };
+const CALLED_OFF: Stay = { reason: "CalledOff", message: "the migration was cancelled" };
+const AGENT_STOPS: Stay = { reason: "Interrupted", message: "the agent of the VM's node was stopped" };
 const TELL_MS = 1_000;
 
 export class SourceMigrator {
@@ -45,7 +45,7 @@ export class SourceMigrator {
       this.#post({ tag: "qemuDied" });
     });
     setInterval(() => {
-      // A report sets agent, API server and operator to work, which takes processors from the switch on a small cluster.
+      // A report triggers work in the agent, API server and operator, which takes CPU time from the switch on a small cluster.
       if (this.#copy?.isSwitchNear !== true) {
         this.#report();
       }
@@ -110,7 +110,7 @@ export class SourceMigrator {
   #fail(stay: HopelessCopy): void {
     const { phase } = this.#source;
     if (phase !== "ended") {
-      this.#context.log.warn({ ...stay, phase }, "the migration has met an obstacle");
+      this.#context.log.warn({ ...stay, phase }, "the migration has failed");
       this.#post({ tag: "failed", stay });
     }
   }
@@ -130,7 +130,7 @@ export class SourceMigrator {
         onNews: (news) => {
           const isNew = "machine" in news || (news.phase !== undefined && news.phase !== this.#news.phase);
           this.#news = { ...this.#news, ...news };
-          // A switch is told by the timer, and only if it lasts.
+          // A switch is reported by the timer, and only if it lasts.
           if (isNew && news.phase !== "Switch") {
             this.#report();
           }
@@ -166,7 +166,7 @@ export class SourceMigrator {
       await nextTurn();
       await nextTurn();
       if (this.#copy?.isWaiting !== true) {
-        throw new Error("the guest has gone on before the switch was complete");
+        throw new Error("the VM resumed before the switch was complete");
       }
       await this.#context.passPoint("frozen");
       this.#post({ tag: "frozen" });
@@ -175,7 +175,7 @@ export class SourceMigrator {
     }
   }
 
-  /** A QEMU that waits for the switch goes on only by a command, so this is tried for as long as QEMU lives. */
+  /** A QEMU that waits for the switch resumes only by a command, so this is tried for as long as QEMU lives. */
   async #restore(): Promise<void> {
     const [context, qemu] = [this.#context, this.#qemu];
     qemu?.process.sendSignal("SIGCONT");
@@ -188,10 +188,10 @@ export class SourceMigrator {
         await qemu.restore(context.stage === "memory");
         break;
       } catch (error) {
-        context.log.error({ error }, "cannot take the migration out of the guest's QEMU");
+        context.log.error({ error }, "cannot roll back the migration in the VM's QEMU");
         this.#news = {
           ...this.#news,
-          message: `the migration cannot be taken out of the guest's QEMU: ${messageOf(error)}`,
+          message: `the migration cannot be rolled back in the VM's QEMU: ${messageOf(error)}`,
         };
         await sleep(TELL_MS);
       }
@@ -229,16 +229,16 @@ export class SourceMigrator {
   #sayFrozen(): string {
     const { quorumProblem, record, config } = this.#context;
     if (quorumProblem !== undefined) {
-      return `the guest stands still until the quorum answers: ${quorumProblem}`;
+      return `the VM is paused until the quorum answers: ${quorumProblem}`;
     }
-    const force = `kubectl twinrun failover NAME --force-owner ${config.node} --reason TEXT lets it go on`;
+    const force = `kubectl twinrun failover NAME --force-owner ${config.node} --reason TEXT resumes it`;
     return record?.owner === config.node
-      ? "the guest stands still for the switch"
-      : `the guest stands still until ${config.peerNode} runs it; if that node is switched off for good, ${force}`;
+      ? "the VM is paused for the switch"
+      : `the VM is paused until ${config.peerNode} runs it; if that node is permanently off, ${force}`;
   }
 }
 
-/** Undefined if the QEMU is gone. One that has taken the place of the QEMU of the mark is not the source. */
+/** Undefined if the QEMU is gone. A process that has replaced the one in the journal is not the source. */
 function openSource({ config: { qemu, order }, found }: MigratorContext): SourceQemu | undefined {
   const meant = found?.qemu ?? qemu;
   try {

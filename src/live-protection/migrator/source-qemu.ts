@@ -1,4 +1,4 @@
-/** The QEMU of an ordinary instance, as far as a migrator has to freeze it, kill it, or make it again as it was. */
+/** The source VMI's QEMU process, which a migrator freezes, kills or restores. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { isFrozen, readProcText, readUser } from "../../platform/linux/linux-process.ts";
 import { SHARED_DIRECTORY_IN_POD } from "../../api/vmi-contract.ts";
@@ -12,7 +12,7 @@ import { type MigrationInfo } from "../../platform/qemu/qmp-commands.ts";
 import { announceGuest } from "../../platform/qemu/standby.ts";
 import { monotonicMs } from "../../platform/telemetry/clock.ts";
 
-/** Begins the names of the jobs and block nodes that a migrator adds to QEMU. */
+/** Name prefix of the jobs and block nodes that a migrator adds to QEMU. */
 export const MIRROR_PREFIX = "tw-";
 
 /** KubeVirt's launcher has a daemon for QEMU alone; earlier ones have one for all drivers. */
@@ -53,7 +53,7 @@ export class SourceQemu {
     return isFrozen(this.process.pid);
   }
 
-  /** What rules a migration out although QEMU would begin it. */
+  /** Lists reasons why a migration is unsafe although QEMU would start it. */
   findBlockers(version: QemuVersion): readonly string[] {
     const { pid } = this.process;
     return listBlockers({
@@ -70,18 +70,18 @@ export class SourceQemu {
     return { own: this.#root + inQemu, inQemu };
   }
 
-  /** Resolves when every thread stands still; rejects if one does not in time. */
+  /** Resolves when every thread has stopped; rejects if one does not in time. */
   async freeze(): Promise<void> {
     this.process.sendSignal("SIGSTOP");
     for (const deadlineMs = monotonicMs() + FREEZE_MS_MAX; !this.isFrozen;) {
       if (monotonicMs() > deadlineMs || this.process.dead) {
-        throw new Error("the guest's QEMU did not stop for the switch");
+        throw new Error("the VM's QEMU did not stop for the switch");
       }
       await sleep(1);
     }
   }
 
-  /** Takes all of a migration out of QEMU. Without `hasMigrated` a migration that is found is somebody else's, and stays. */
+  /** Rolls back the migration in QEMU. Without `hasMigrated`, an active migration is not Twinrun's and is left alone. */
   async restore(hasMigrated: boolean): Promise<void> {
     const monitor = await LibvirtMonitor.open(this.libvirt);
     try {
@@ -107,7 +107,7 @@ async function waitUntil(what: string, isDone: () => Promise<boolean>): Promise<
 async function cancelMigration(monitor: LibvirtMonitor): Promise<void> {
   await monitor.execute("migrate_cancel", {});
   await waitUntil("its migration", async () => !isMigrating(await monitor.execute("query-migrate", {})));
-  await announceGuest(monitor); // The target may have told switches that the guest is there.
+  await announceGuest(monitor); // The target may have announced the guest's MAC addresses.
   const capabilities = (await listSwitchCapabilities(monitor)).map((capability) => ({ capability, state: false }));
   await monitor.execute("migrate-set-capabilities", { capabilities });
   await monitor.execute("migrate-set-parameters", QEMU_DEFAULTS);

@@ -11,9 +11,9 @@ import { type MigratorContext } from "./migrator-context.ts";
 export type Offering = {
   /** Makes the offer; called for each connection, because the machine may change while the target is waited for. */
   readonly readOffer: () => Promise<LinkMessage>;
-  /** Gets what the target says after its answer. */
+  /** Receives the target's messages after its response. */
   readonly onMessage: (message: LinkMessage) => void;
-  /** Gets why no target has answered so far. */
+  /** Receives the error of each failed connection attempt. */
   readonly onWaiting: (why: string) => void;
 };
 
@@ -64,7 +64,7 @@ export class TargetDialer {
     });
     if (socket.alpnProtocol !== protocol) {
       socket.destroy();
-      throw new Error(`the agent of ${config.peerNode} cannot take a guest that runs; upgrade it`);
+      throw new Error(`the agent of ${config.peerNode} does not support live protection; upgrade it`);
     }
     const end = (): void => void socket.destroy();
     this.#signal.addEventListener("abort", end);
@@ -75,7 +75,7 @@ export class TargetDialer {
   }
 }
 
-/** Undefined if the target hangs up without an answer. */
+/** Undefined if the target disconnects without a response. */
 async function offerOn(socket: TLSSocket, { readOffer, onMessage }: Offering): Promise<Answered | undefined> {
   const { promise, resolve } = Promise.withResolvers<LinkMessage | undefined>();
   const link = new ControlLink(socket, (message) => {

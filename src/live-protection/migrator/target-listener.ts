@@ -1,4 +1,4 @@
-/** Where the target waits for the source's connections: on the port of the guest's engines, and for the peer's node alone. */
+/** The target's listener. It uses the port of the guest's engines, and accepts only the peer node. */
 import { type TLSSocket } from "node:tls";
 import { SecureListener } from "../../platform/net/secure-listener.ts";
 import { type TlsCredentials } from "../../platform/net/tls.ts";

@@ -1,4 +1,4 @@
-/** Carries out what the target's machine decides (live-protection/core/switch/target.ts). */
+/** Effect runner for the target state machine (live-protection/core/switch/target.ts). */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type TLSSocket } from "node:tls";
 import { isAlive, killProcess } from "../../platform/linux/linux-process.ts";
@@ -30,7 +30,7 @@ export class TargetMigrator {
   #target: MigrationTarget;
   #identity: MigrationQemu | null = null;
   #qemu: Promise<TargetQemu> | undefined;
-  /** The link of the source whose offer was taken up. */
+  /** The link of the source whose offer was accepted. */
   #link: ControlLink | undefined;
   #memory: IncomingMemory | undefined;
   readonly #switching = Promise.withResolvers<number>();
@@ -61,7 +61,7 @@ export class TargetMigrator {
     }
   }
 
-  /** A source that may still hand the guest over is waited for: a guest that is given to an ended target would stand still. */
+  /** Waits for a source that may still hand over: a guest that is given to a terminated target would stay paused. */
   async #callOff(isSourceOpen: boolean): Promise<void> {
     if (isSourceOpen && this.#context.stage !== "none") {
       await this.#link?.closed;
@@ -122,18 +122,18 @@ export class TargetMigrator {
 
   #takeDeath(): void {
     if (this.#context.stage === "none" && this.#target.phase === "receiving") {
-      // The source waits for an answer to its offer, and would never hear of an outcome.
-      this.#context.startAnew("the QEMU that was to take the guest has ended before the source came");
+      // The source is waiting for a response to its offer, and would never receive an outcome.
+      this.#context.startAnew("the target QEMU exited before the source connected");
     } else {
       this.#post({ tag: "qemuDied" });
     }
   }
 
-  /** A QEMU with which something fails is killed, unless its guest may have been seen. The machine then hears of its death. */
+  /** Kills QEMU if `work` fails, unless clients may have seen its guest. The state machine then gets `qemuDied`. */
   #guard(work: Promise<unknown>): void {
     work.catch(async (error: unknown) => {
       this.#trouble ??= messageOf(error);
-      this.#context.log.error({ error }, "the QEMU that takes the guest has failed");
+      this.#context.log.error({ error }, "the target QEMU has failed");
       await (this.#context.stage === "arrived" ? undefined : this.#kill());
     });
   }
@@ -233,7 +233,7 @@ export class TargetMigrator {
       await opened;
       await (opened === undefined ? undefined : context.letGuestSettle());
     } catch (error) {
-      context.log.error({ error }, "the guest is this side's, and its engine has to look after its QEMU");
+      context.log.error({ error }, "this replica owns the VM; its engine has to recover its QEMU");
     }
     await context.end({ phase: "Moved" });
   }

@@ -1,4 +1,4 @@
-/** The QEMU that takes a running guest: it was started as a standby, and gets disks and memory by QEMU's own means. */
+/** The target QEMU of a migration. It is started as a standby, and receives disks and memory by QEMU's own mechanisms. */
 import { statSync, truncateSync } from "node:fs";
 import { type Socket } from "node:net";
 import { QMP_PATH_IN_POD, SHARED_DIRECTORY_IN_POD } from "../../api/vmi-contract.ts";
@@ -29,7 +29,7 @@ export class TargetQemu {
   readonly #shim: Shim;
   readonly #files: QemuFiles;
   readonly #resized: ResizedNode[] = [];
-  /** The nodes by which disks that the guest only reads are written. */
+  /** Writable block nodes for disks that are read-only to the guest. */
   readonly #writers: string[] = [];
   #nics: Machine["nics"] = [];
 
@@ -126,8 +126,9 @@ export class TargetQemu {
   }
 
   /**
-   * To be called when the disks are complete, and the guest has stood still for `stoppedMs`. Switches learn its new place now, so
-   * that what clients send again waits here and is answered at once. A source that goes on after all announces the guest again.
+   * Call when the disks are complete and the guest has been paused for `stoppedMs`. Network switches learn its new
+   * location now, so that retransmissions queue here and are answered at once. A source that resumes after all
+   * announces the guest again.
    */
   async beginSwitch(stoppedMs: number): Promise<void> {
     this.#shim.setStateTakenAt(monotonicMs() - stoppedMs);
@@ -144,7 +145,7 @@ export class TargetQemu {
     }
   }
 
-  /** Lets the guest run with its output held. Does no harm if it runs already. */
+  /** Runs the guest with its output buffered. Idempotent. */
   async start(): Promise<void> {
     this.#shim.setMayRun(true);
     await this.#qmp.execute("cont", {});

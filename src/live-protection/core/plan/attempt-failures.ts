@@ -1,4 +1,4 @@
-/** Why the operator calls an attempt off, and what follows from an attempt after which the guest has stayed. */
+/** Failure handling for migration attempts: reasons to cancel, and the next step after a failed attempt. */
 import { MAX_PAUSE_MS_MAX, type SideLiveProtection } from "../../../api/live-protection.ts";
 import { isFinal, isGoing, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
 import { nameDevices } from "../../../cluster/core/objects/instance-outline.ts";
@@ -14,9 +14,9 @@ import { knowsMigrations, type Migration } from "./migration-view.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 const ATTEMPTS_MAX = 3;
-/** An agent reports within seconds. One of this release may say something else first. */
+/** An agent reports within seconds, but even a current one may report another state first. */
 const AGENT_KNOWN_WITHIN_MS = 30_000;
-/** Volumes are made and images are pulled in this time. */
+/** Includes provisioning volumes and pulling images. */
 const TARGET_STARTS_WITHIN_MS = 600_000;
 
 const TRY_AGAIN = "kubectl twinrun protect, or any change of the ProtectedVM's spec, tries again";
@@ -38,7 +38,7 @@ export function findCallOff(
 
 const calledOff = (message: string): Setback => ({ reason: "CalledOff", message, sequel: "beginAnew" });
 
-/** After these nobody asks for a migration of this instance any more. */
+/** Detects that a migration of this VMI is no longer requested. */
 function findChangeOfMind(
   observed: Observed,
   { note, source: side }: Migration,
@@ -57,9 +57,9 @@ function findChangeOfMind(
   return isOther ? calledOff("it was restarted") : undefined;
 }
 
-const SOURCE_ENDED: Setback = { reason: "SourceNotFound", message: "its instance has ended", sequel: "beginAnew" };
+const SOURCE_ENDED: Setback = { reason: "SourceNotFound", message: "its VMI has ended", sequel: "beginAnew" };
 
-/** The instance of a guest that has moved ends as well, so its end is left to its agent to explain, if there is one. */
+/** The source VMI also terminates after a successful migration, so its agent's report is awaited if there is an agent. */
 function findSourceSetback(
   { nowMs }: Observed,
   migration: Migration,
@@ -77,14 +77,14 @@ function findSourceSetback(
 const isOwnPause = ({ ofSource }: Migration, { reason }: Hindrance): boolean =>
   reason === "GuestPaused" && ["Memory", "Switch"].includes(ofSource?.phase ?? "");
 
-/** What is plugged into both the VirtualMachine and its instance is no obstacle, but the pair and the description are without it. */
+/** A device hotplugged into both the VirtualMachine and its VMI is no blocker, but the pair and the description omit it. */
 function findPlugging({ note: { devices } }: Migration, { outline }: Vmi): Hindrance | undefined {
   return devices === undefined || outline === undefined || nameDevices(outline) === devices
     ? undefined
     : { reason: "InstanceDiffers", message: "a volume or an interface was plugged in or out during the migration" };
 }
 
-/** Work on the source's node is no reason: the migration takes the guest away from there. */
+/** Maintenance of the source node does not cancel: the migration moves the guest off that node. */
 function findUnfitTarget({ nowMs }: Observed, { target }: Migration): Setback | undefined {
   const { node, state, vmi, isEvacuated } = target;
   const isClosed = state.node?.spec?.unschedulable === true && vmi?.status?.phase !== "Running";
@@ -99,7 +99,7 @@ function findOldAgent({ nowMs }: Observed, { note, view }: Migration): Setback |
     return undefined;
   }
   const message =
-    `the agent on ${old.node}, or the definition of GuestPair, is of a release that cannot migrate guests; finish the ` +
+    `the agent on ${old.node}, or the definition of GuestPair, is of a release that cannot migrate VMs; finish the ` +
     `upgrade of Twinrun, then ${TRY_AGAIN}`;
   return { reason: "AgentOutdated", message, sequel: "refuse" };
 }
@@ -110,7 +110,7 @@ function findTargetSetback(observed: Observed, { target, instance }: Migration):
   if (unfetched !== undefined) {
     const message =
       `${target.node} cannot fetch volume ${unfetched.metadata.name} from its address, ` +
-      "and the guest would read zeros from it";
+      "and the VM would read zeros from it";
     return { reason: "DiskNotCopied", message, sequel: "refuse" };
   }
   const { vmi, node } = target;
@@ -119,10 +119,10 @@ function findTargetSetback(observed: Observed, { target, instance }: Migration):
   }
   const failure = findStartFailure(launchers, vmi);
   return failure?.gaveUpAtMs === undefined
-    ? { reason: "TargetLost", message: `its instance on ${node} has ended`, sequel: "retry" }
+    ? { reason: "TargetLost", message: `its VMI on ${node} has ended`, sequel: "retry" }
     : {
         reason: "TargetNotStarted",
-        message: `its instance on ${node} cannot start: ${failure.message}`,
+        message: `its VMI on ${node} cannot start: ${failure.message}`,
         sequel: "retry",
       };
 }
@@ -130,10 +130,10 @@ function findTargetSetback(observed: Observed, { target, instance }: Migration):
 /** The QEMU of a deleted instance lives on for a while, and would take the guest with it. */
 const findDeletedTarget = (vmi: Vmi | undefined, node: string): Setback | undefined =>
   vmi !== undefined && isGoing(vmi)
-    ? { reason: "TargetLost", message: `its instance on ${node} was deleted`, sequel: "retry" }
+    ? { reason: "TargetLost", message: `its VMI on ${node} was deleted`, sequel: "retry" }
     : undefined;
 
-/** A QEMU may not load the state of a later one. Images that are named by their digests are left for QEMU to judge. */
+/** QEMU may fail to load the state of a newer version. For images pinned by digest, the check is left to QEMU. */
 function findOlderLauncher(source: Vmi | undefined, target: Vmi | undefined, node: string): Setback | undefined {
   const [own, other] = [source, target].map(
     (vmi) => /:v?([0-9]+[.][0-9]+)[.][0-9]+[^/:@]*$/.exec(vmi?.status?.launcherContainerImageVersion ?? "")?.[1],
@@ -154,7 +154,7 @@ export function findOverdue({ nowMs }: Observed, { note }: Migration, waitsFor: 
   return isOverdue ? { reason: "TargetNotStarted", message, sequel: "refuse" } : undefined;
 }
 
-/** Judges an attempt after which the guest has stayed for certain. */
+/** Evaluates an attempt that has definitely left the guest on the source. */
 export function decideSequel(observed: Observed, migration: Migration, source: GuestSource | undefined): Setback {
   const unwanted = findChangeOfMind(observed, migration, source);
   if (unwanted !== undefined || migration.instance === undefined) {
@@ -171,17 +171,17 @@ export function decideSequel(observed: Observed, migration: Migration, source: G
   return findSourceSetback(observed, migration, source) ?? findUnfitTarget(observed, migration) ?? cause;
 }
 
-/** The source knows best why it has given up, unless it was told to. */
+/** Prefers the source's own reason for aborting, unless the attempt was cancelled. */
 function findCause({ note: { callOff, maxPauseMs }, ofSource }: Migration): Setback {
   const reported = ofSource?.phase === "Stayed" && ofSource.reason !== "CalledOff" ? ofSource : undefined;
   if (reported === undefined || callOff?.sequel === "refuse") {
-    return callOff ?? calledOff("it was called off");
+    return callOff ?? calledOff("it was cancelled");
   }
   return judgeStay(reported, maxPauseMs);
 }
 
 function judgeStay(report: SideLiveProtection, maxPauseMs: number): Setback {
-  const { reason = "Interrupted", message = "its agent has given up", neededPauseMs } = report;
+  const { reason = "Interrupted", message = "its agent aborted the migration", neededPauseMs } = report;
   if (["TargetLost", "Interrupted", "SourceNotFound"].includes(reason)) {
     return { reason, message, sequel: "retry" };
   }
@@ -195,6 +195,6 @@ function sayLongerPause(maxPauseMs: number, neededPauseMs: number | undefined): 
     return `allow a longer pause than ${maxPauseMs} ms in ${field}`;
   }
   return neededPauseMs > MAX_PAUSE_MS_MAX
-    ? `it would stand still for ${neededPauseMs} ms, longer than ${field} can allow; when it is less busy, ${TRY_AGAIN}`
+    ? `it would be paused for ${neededPauseMs} ms, longer than ${field} can allow; when it is less busy, ${TRY_AGAIN}`
     : `a pause of ${neededPauseMs} ms would do, in place of ${maxPauseMs} ms: set ${field} to that or more, or repeat kubectl twinrun protect when it is less busy`;
 }

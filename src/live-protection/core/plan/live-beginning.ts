@@ -1,9 +1,9 @@
 /**
- * The way of a VirtualMachine that runs into a pair that migrates it:
+ * Start of live protection, from a running VirtualMachine to a pair that migrates it:
  *
- *   nothing speaks against it --> runStrategy Manual --> KubeVirt has read that --> the pair
+ *   no blockers --> runStrategy Manual --> KubeVirt has read that --> the pair
  *
- * The migration ends with the death of the ordinary instance. With another strategy KubeVirt would then boot the old disks, while the
+ * The migration ends by terminating the source VMI. With another strategy KubeVirt would then boot the old disks, while the
  * guest runs on the other node.
  */
 import { ALLOW_RESTART_ANNOTATION } from "../../../api/requests.ts";
@@ -25,12 +25,12 @@ import { encodeAttempt, encodeMigratingPair } from "./migrating-pair.ts";
 import { listActivePods } from "../../../cluster/core/pair/launcher-pods.ts";
 
 export type LiveBeginning =
-  /** The VirtualMachine is to be as its owner wrote it. */
+  /** The VirtualMachine must be restored to its original spec. */
   | { readonly tag: "refused"; readonly findings: LiveFindings }
   | { readonly tag: "waiting"; readonly plan: LivePlan }
   | { readonly tag: "ready"; readonly pair: DesiredPair; readonly findings: LiveFindings };
 
-/** `stranger` is the instance that has the guest. */
+/** `stranger` is the VMI that currently runs the guest. */
 export function decideLiveBeginning(subject: Subject, stranger: Vmi, input: PlacementInput): LiveBeginning {
   const { observed, source } = subject;
   const { uid: instanceUid, name } = stranger.metadata;
@@ -55,7 +55,7 @@ export function decideLiveBeginning(subject: Subject, stranger: Vmi, input: Plac
   if (remains !== undefined) {
     return wait(remains.waitsFor, remains.actions);
   }
-  const machine = present(source.virtualMachine, "a stranger is of a VirtualMachine");
+  const machine = present(source.virtualMachine, "an unmanaged VMI belongs to a VirtualMachine");
   const hold = planHold(machine);
   return hold.length > 0 || !isStrategyRead(machine)
     ? wait(`KubeVirt to read that VirtualMachine ${name} has runStrategy Manual`, hold)
@@ -66,7 +66,7 @@ export function decideLiveBeginning(subject: Subject, stranger: Vmi, input: Plac
       };
 }
 
-/** Who protected a guest under a release without migrations has asked for none. A change of the spec asks for one. */
+/** Protection requested under a release without live protection implies no consent to migrate. A spec change does. */
 export function recallRestartNeeded({ previous, protectedVm }: Observed, { metadata }: Vmi): LiveFindings["stalled"] {
   const { liveProtection, observedGeneration, conditions = [] } = previous ?? {};
   const hasWaited = conditions.some(({ type, reason }) => type === "Stalled" && reason === "RestartNeeded");
@@ -93,7 +93,7 @@ function isStrategyRead({ metadata: { generation = 0 }, status }: VirtualMachine
   return desiredGeneration === undefined ? runStrategy === "Manual" : desiredGeneration >= generation;
 }
 
-/** The attempts of pairs that were given up for another place. After a refusal the count begins anew. */
+/** Counts the attempts of pairs that were abandoned for another placement. A refusal resets the count. */
 function countAttempts({ previous }: Observed, { metadata }: Vmi): number | undefined {
   const before = previous?.liveProtection;
   return before?.phase === "Preparing" && before.instanceUid === metadata.uid ? before.attempt : undefined;
@@ -116,7 +116,7 @@ function recallRefusal(observed: Observed, { metadata }: Vmi): Refused | undefin
   return { tag: "refused", findings: reportRefusal(observed, { reason, message, neededPauseMs }, about) };
 }
 
-/** What would also keep a restarted guest from its protection is said first, so that nobody restarts it in vain. */
+/** Reports first any blocker that a restart would not fix, so that nobody restarts the guest in vain. */
 function decideLivePlacement(subject: Subject, stranger: Vmi, given: PlacementInput): Placed | Refused {
   const node = stranger.status?.nodeName ?? "";
   const input = { ...given, group: given.group && { ...given.group, first: node } };
@@ -134,26 +134,26 @@ function decideLivePlacement(subject: Subject, stranger: Vmi, given: PlacementIn
   if (obstacle !== undefined || first.metadata.name !== node) {
     return refuse(obstacle ?? sayUnfitSource(input, node));
   }
-  const machine = readRunningModel(present(stranger.outline, "an instance without obstacles has an outline"), first);
+  const machine = readRunningModel(present(stranger.outline, "a VMI without blockers has an outline"), first);
   const second = decideReplacement(input, { lost: node, stays: node }, machine);
   return second === undefined ? refuse(sayNoTarget(machine)) : { tag: "placed", first, second, machine };
 }
 
 function sayUnfitSource({ nodes, agents }: PlacementInput, node: string): Hindrance {
   const why = readNodeState(node, nodes, agents).obstacle ?? "spec.placement or its group does not allow it there";
-  return { reason: "SourceNodeUnfit", message: `it runs on ${node}, which cannot have a side of the guest: ${why}` };
+  return { reason: "SourceNodeUnfit", message: `it runs on ${node}, which cannot host a replica of the VM: ${why}` };
 }
 
 export function sayNoTarget({ type, cpuModel, hostModel, cpuFeatures = [] }: MachineModel): Hindrance {
   const features = cpuFeatures.length === 0 ? "" : ` with ${cpuFeatures.slice(0, 8).join(", ")}`;
-  const machine = `processor ${hostModel ?? cpuModel ?? "of its node"}${features}, machine type ${type ?? "unknown"}`;
+  const machine = `CPU ${hostModel ?? cpuModel ?? "of its node"}${features}, machine type ${type ?? "unknown"}`;
   return {
     reason: "NoTargetNode",
-    message: `its second node cannot be the machine that runs (${machine}); let spec.placement name a node like its own`,
+    message: `its second node does not support the running VM's hardware (${machine}); name a compatible node in spec.placement`,
   };
 }
 
-/** Makes the pair of a new guest into the pair of a migration. */
+/** Converts a new guest's pair into a migrating pair. */
 function addFirstAttempt({ observed, identity }: Subject, stranger: Vmi, pair: DesiredPair): DesiredPair {
   const { firmwareUuid: uuid, firmwareSerial: serial } = stranger.outline ?? {};
   const number = (countAttempts(observed, stranger) ?? 0) + 1;

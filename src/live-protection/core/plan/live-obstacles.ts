@@ -1,4 +1,4 @@
-/** What is known beforehand to keep a guest from migrating out of its ordinary instance. A restart helps against all of it. */
+/** Preflight checks for migrating a guest out of its unprotected VMI. A restart avoids all of these blockers. */
 import { isTrue } from "../../../api/conditions.ts";
 import { listGuestObstacles } from "../../../api/guest-obstacles.ts";
 import { isWrittenDisk } from "../../../api/written-disk.ts";
@@ -10,10 +10,10 @@ import { type Hindrance } from "../../../cluster/core/objects/migration-notes.ts
 import { type GuestSource, listClaimVolumes } from "../../../cluster/core/guest/guest-source.ts";
 import { findFormerGuest } from "../../../cluster/core/sides/given-back.ts";
 
-/** The first obstacle in the guest's spec or in its instance; undefined if there is none. */
+/** Returns the first blocker in the guest's spec or its VMI, if any. */
 export function findLiveObstacle(source: GuestSource, instance: Vmi): Hindrance | undefined {
   const { outline } = instance;
-  // A QEMU that the hook has shaped aborts at the end of a migration; see SourceQemu.findBlockers.
+  // A QEMU that the hook has configured aborts at the end of a migration; see SourceQemu.findBlockers.
   if (outline === undefined || findFormerGuest(instance) !== undefined) {
     return differs("it was started under an earlier protection, and still has the hook of that one");
   }
@@ -26,7 +26,7 @@ function findSpecObstacle(source: GuestSource): Hindrance | undefined {
     return { reason: "PodNetwork", message: onPod.message };
   }
   const disk = findUncopiedDisk(source);
-  const message = `disk ${disk ?? ""} is read-only and on a volume, so it is not copied, and the guest would read zeros from it`;
+  const message = `disk ${disk ?? ""} is read-only and on a volume, so it is not copied, and the VM would read zeros from it`;
   return disk === undefined ? undefined : { reason: "DiskNotCopied", message };
 }
 
@@ -53,10 +53,10 @@ function findDifference({ spec, virtualMachine }: GuestSource, outline: Instance
     return differs(device);
   }
   if (outline.isResized || SIZES.some((size) => outline[size] !== wanted[size])) {
-    return differs("its processors or its memory were changed since it was started");
+    return differs("its CPUs or its memory were changed since it was started");
   }
   return isTrue(virtualMachine?.status?.conditions, "RestartRequired")
-    ? differs("its VirtualMachine was changed since it was started (condition RestartRequired); take the change back")
+    ? differs("its VirtualMachine was changed since it was started (condition RestartRequired); revert the change")
     : undefined;
 }
 
@@ -68,18 +68,18 @@ function sayUnequal(what: string, running: readonly string[], wanted: readonly s
   const missing = wanted.find((name) => !running.includes(name));
   return missing === undefined
     ? undefined
-    : `it runs without ${what} ${missing} of its VirtualMachine; plug it in, or take it out there`;
+    : `it runs without ${what} ${missing} of its VirtualMachine; plug it in, or remove it there`;
 }
 
 function findInstanceObstacle({ cpuModel, isMigrating, isPaused }: InstanceOutline): Hindrance | undefined {
   if (cpuModel === "host-passthrough") {
     return {
       reason: "NoTargetNode",
-      message: "it has the processor of its node (host-passthrough), which no other node is",
+      message: "it uses the CPU of its node (host-passthrough), which no other node can provide",
     };
   }
   if (isMigrating) {
     return { reason: "MigrationBlocked", message: "KubeVirt is migrating it; wait until that has ended" };
   }
-  return isPaused ? { reason: "GuestPaused", message: "it is paused; let it go on (virtctl unpause)" } : undefined;
+  return isPaused ? { reason: "GuestPaused", message: "it is paused; resume it (virtctl unpause)" } : undefined;
 }

@@ -1,4 +1,4 @@
-/** What a ProtectedVM says of the migration of its guest: status.liveProtection, the condition Stalled, and events. */
+/** Migration status of a ProtectedVM: status.liveProtection, the condition Stalled, and events. */
 import { type LiveProtectionStatus } from "../../../api/live-protection.ts";
 import { ALLOW_RESTART_ANNOTATION, TRY_AGAIN_ANNOTATION } from "../../../api/requests.ts";
 import { type ObjectMeta } from "../../../api/object-meta.ts";
@@ -34,7 +34,9 @@ export function encodeLiveStatus({ previous, nowMs }: Observed, status: LiveProt
 
 type Subjected = Pick<LiveProtectionStatus, "instanceUid" | "attempt" | "generation">;
 
-/** With `generation` the refusal holds until the spec changes or somebody asks again; without, it is judged anew in each pass. */
+/**
+ * With `generation` the refusal lasts until a spec change or a retry request; without, each reconcile evaluates it again.
+ */
 export function reportRefusal(observed: Observed, hindrance: Hindrance, about: Subjected): LiveFindings {
   const { reason, message, neededPauseMs } = hindrance;
   const name = observed.protectedVm.spec.virtualMachineRef?.name ?? "";
@@ -47,7 +49,7 @@ export function reportRefusal(observed: Observed, hindrance: Hindrance, about: S
   };
 }
 
-/** Whether somebody has asked for another try after the refusal that `status` tells of. */
+/** Checks for a retry request that refers to the refusal in `status`. */
 export const isAskedAgain = (
   { annotations }: Pick<ObjectMeta, "annotations">,
   status: Pick<LiveProtectionStatus, "since"> | undefined,
@@ -89,13 +91,13 @@ function sayMigration({ phase, sourceNode, targetNode, attempt = 1, pauseMs }: L
   const way = `from ${sourceNode ?? ""} to ${targetNode ?? ""}`;
   if (phase === "Moved") {
     const stood = pauseMs === undefined ? "" : `, and QEMU paused it for ${pauseMs} ms`;
-    return { type: "Normal", reason: "Migrated", message: `the guest has moved ${way} without a restart${stood}` };
+    return { type: "Normal", reason: "Migrated", message: `the VM has moved ${way} without a restart${stood}` };
   }
   const again = attempt > 1 ? ` (attempt ${attempt})` : "";
-  return { type: "Normal", reason: "Migrating", message: `the guest migrates ${way} while it runs${again}` };
+  return { type: "Normal", reason: "Migrating", message: `the VM is migrating ${way} while it runs${again}` };
 }
 
-/** Statuses with the same stage are the same news. */
+/** Deduplication key for events. */
 function nameStage(status: LiveProtectionStatus | undefined): string {
   const { phase, reason, attempt, targetNode } = status ?? {};
   return JSON.stringify(phase === "Refused" || phase === "Moved" ? [phase, reason] : [attempt, targetNode]);

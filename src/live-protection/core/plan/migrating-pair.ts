@@ -1,4 +1,4 @@
-/** The GuestPair during a migration. All but the order and the notes stays as it was made, so that agents have one thing to do. */
+/** The GuestPair during a migration. Only spec.liveProtection and the notes change, so that agents have a single task. */
 import { MAX_PAUSE_MS_DEFAULT } from "../../../api/live-protection.ts";
 import { encodeOverrideRequest, type OverrideRequest, requestAnnotations } from "../../../api/requests.ts";
 import { encodeNotes, type GuestNotes, NOTES_ANNOTATION } from "../../../cluster/core/objects/guest-notes.ts";

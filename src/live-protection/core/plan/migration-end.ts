@@ -1,6 +1,6 @@
 /**
- * What becomes of a pair whose guest has stayed in its ordinary instance. It gets another attempt with a new instance on the target,
- * or it is taken apart. The pair goes last, because its notes say why; so an operator that dies meanwhile goes on where it was.
+ * Cleanup after a failed migration. The pair is retried with a new target VMI, or torn down. The pair is deleted last
+ * because its notes record the reason, so an operator that restarts meanwhile can resume.
  */
 import { isGoing } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type Setback } from "../../../cluster/core/objects/migration-notes.ts";
@@ -19,7 +19,7 @@ export type Migrating = {
   readonly migration: Migration;
 };
 
-/** The former instance goes first: the target's agent would take its QEMU for the new one. */
+/** Deletes the previous VMI first: the target's agent would mistake its QEMU for the new one. */
 export function planRetry({ observed, identity, migration }: Migrating, { message }: Setback): LivePlan {
   const { view, note, target } = migration;
   const { vmi } = target;
@@ -51,7 +51,7 @@ export function planDismantling({ observed, identity, migration }: Migrating, en
     return { actions: planMigratingPair(identity, view, { notes }), findings, events: [] };
   }
   const { guest } = identity;
-  const why = "the guest has stayed in its ordinary instance";
+  const why = "the VM has stayed in its original VMI";
   const rest: readonly Action[] = [
     { tag: "deleteCopies", guest },
     { tag: "deleteRecord", guest, quorums: listQuorumsOf(view.pair.spec.quorum) },

@@ -1,9 +1,9 @@
 /**
- * The plan for a pair whose guest migrates out of its ordinary instance (live-beginning.ts makes such a pair):
+ * Planner for a pair whose guest migrates out of its unprotected VMI (live-beginning.ts creates such a pair):
  *
  *   described --> the target's instance --> copied --> moved --> an engine runs it --> a pair like any other
  *       |                  |                  |
- *       +------- called off, or given up -----+--> stayed --> another attempt, or the pair is taken apart (migration-end.ts)
+ *       +------- cancelled or aborted --------+--> stayed --> another attempt, or the pair is torn down (migration-end.ts)
  *
  * The agents and the quorum decide between moved and stayed. Until they have, the operator only asks: a frozen source needs its
  * migrator and the record, and the target's instance may be all that is left of the guest.
@@ -40,7 +40,7 @@ export function planMigration(given: Migrating, source: GuestSource | undefined)
   return { ...plan, actions: [...answers.actions, ...plan.actions], events: [...answers.events, ...plan.events] };
 }
 
-/** Who deletes both the ProtectedVM and its VirtualMachine wants no guest, wherever it is. */
+/** Deleting both the ProtectedVM and its VirtualMachine discards the guest, wherever it runs. */
 const isAbandoned = ({ observed }: Migrating): boolean =>
   isGoing(observed.protectedVm) && observed.virtualMachine === undefined;
 
@@ -60,15 +60,15 @@ function planArrival({ observed, identity, migration }: Migrating, source: Guest
   const { view, note, target, ofSource } = migration;
   const waitsFor =
     ofSource?.phase === "Moved" || view.primary === undefined
-      ? `an engine to take the guest up on ${target.node}`
-      : `the agent on ${migration.source.node} to end the guest's former instance`;
+      ? `an engine to attach to the VM on ${target.node}`
+      : `the agent on ${migration.source.node} to stop the VM's original VMI`;
   const findings = { waitsFor, liveProtection: reportMoved(observed, migration) };
   if (source === undefined) {
     return { actions: [], findings, events: [] };
   }
   const stranger = findStranger(observed, source, identity.guest);
   const isSecond = stranger !== undefined && stranger.metadata.uid !== note.instanceUid && !isGoing(stranger);
-  const ends = isSecond ? [deleteInstance(stranger, `the guest runs on ${target.node}`)] : [];
+  const ends = isSecond ? [deleteInstance(stranger, `the VM runs on ${target.node}`)] : [];
   return { actions: [...planAdoption({ observed, source, identity }, view), ...ends], findings, events: [] };
 }
 
@@ -107,7 +107,7 @@ function planTarget({ observed, identity, migration }: Migrating, source: GuestS
   return { ...plan, waitsFor: plan.waitsFor ?? "the agents to begin the copy" };
 }
 
-/** Somebody may set the former strategy again, as a tool does that applies manifests. */
+/** A GitOps tool or a user may restore the previous runStrategy. */
 function keepHold({ observed: { virtualMachine }, migration: { instance } }: Migrating): readonly Action[] {
   const isStopped = virtualMachine?.spec?.["runStrategy"] === "Halted";
   return virtualMachine === undefined || instance === undefined || isStopped ? [] : planHold(virtualMachine);
@@ -115,7 +115,7 @@ function keepHold({ observed: { virtualMachine }, migration: { instance } }: Mig
 
 const sayCalledOff = ({ source }: Migration, why: string): SidePlan => ({
   actions: [],
-  waitsFor: `the agent on ${source.node} to give the migration up, because ${why}`,
+  waitsFor: `the agent on ${source.node} to abort the migration, because ${why}`,
 });
 
 const COPIES = { Disks: "the copy of the disks", Memory: "the copy of the memory", Switch: "the switch" } as const;
@@ -137,15 +137,15 @@ function reportAttempt({ observed, migration }: Migrating, plan: SidePlan): Live
 }
 
 const sayOwnedElsewhere = ({ target }: Migration): string =>
-  `${target.node} to run the guest, because the quorum's record gives it to that node (OwnedElsewhere); its copy is kept`;
+  `${target.node} to run the VM, because the quorum's record gives it to that node (OwnedElsewhere); its copy is kept`;
 
-/** The words have no figures, so that conditions change only with the phase. */
+/** The text has no numbers, so that conditions change only with the phase. */
 function sayAwaited({ source, target, ofSource, ofTarget }: Migration, { waitsFor }: SidePlan): string | undefined {
   if (isAway(source)) {
-    return `node ${source.node}, which had the guest: ${source.state.obstacle ?? "it is away"}`;
+    return `node ${source.node}, which ran the VM: ${source.state.obstacle ?? "it is unavailable"}`;
   }
   const { phase, message = ofTarget?.message } = ofSource ?? {};
-  // In the switch the guest stands still, and the agent's words say what a person can do about it.
+  // During the switch the guest is paused, and the agent's message has the user's options.
   if (!isCopying(phase) || (waitsFor !== undefined && phase !== "Switch")) {
     return waitsFor;
   }
@@ -155,11 +155,11 @@ function sayAwaited({ source, target, ofSource, ofTarget }: Migration, { waitsFo
 function findLostSource(migration: Migration, nowMs: number): SidePlan["trouble"] {
   const { source, target } = migration;
   const remedy = isTargetHolding(migration)
-    ? `let the guest go on from its copy, which may be older (kubectl twinrun failover --force-owner ${target.node}); ` +
-      "deleting its Node gives that copy up"
+    ? `resume the VM from its copy, which may be older (kubectl twinrun failover --force-owner ${target.node}); ` +
+      "deleting its Node discards that copy"
     : "delete its Node";
   const message =
-    `${source.node} had the guest in its ordinary instance, and is away for more than ${LOSS_GRACE_MS / 1_000} s; ` +
-    `bring it back, or, if it is off for good, ${remedy}`;
+    `${source.node} ran the VM in its original VMI, and has been unavailable for more than ${LOSS_GRACE_MS / 1_000} s; ` +
+    `bring it back, or, if it is permanently off, ${remedy}`;
   return isLost(source, nowMs) ? { reason: "NodesMissing", message } : undefined;
 }

@@ -1,4 +1,4 @@
-/** What people ask for while a guest migrates. Only an override of the quorum can be obeyed, and only in the switch. */
+/** User requests during a migration. Only a quorum override is accepted, and only during the switch. */
 import { LAST_OVERRIDE_ANNOTATION, parseOverrideRequest, requestAnnotations } from "../../../api/requests.ts";
 import { type Observed, type PlannedEvent } from "../../../cluster/core/guest/plan-types.ts";
 import { planRoles, type RolePlan } from "../../../cluster/core/pair/pair-roles.ts";
@@ -6,7 +6,7 @@ import { isAway, isOwnedElsewhere, isTargetHolding, type Migration } from "./mig
 
 export type RequestAnswers = Pick<RolePlan, "actions" | "events" | "override" | "rolesAt">;
 
-/** Before the switch the target has half a guest, and an override that waited would hit the next attempt. */
+/** Before the switch the target's copy is incomplete, and a queued override would apply to the next attempt. */
 export function planAnswers(observed: Observed, migration: Migration): RequestAnswers {
   const request = observed.protectedVm.metadata.annotations?.[requestAnnotations.forceOwner];
   const { source, ofSource } = migration;
@@ -36,16 +36,16 @@ export function planLateAnswers(observed: Observed, { view, ofSource }: Migratio
 function answerOverride(migration: Migration, request: string): RequestAnswers {
   const { view, source, target, ofSource } = migration;
   if (isOwnedElsewhere(migration)) {
-    const message = `the quorum's record gives the guest to ${target.node}, and the migration has ended on ${source.node}`;
+    const message = `the quorum's record gives the VM to ${target.node}, and the migration has ended on ${source.node}`;
     return close({ type: "Warning", reason: "OverrideRefused", message });
   }
   const wasAsked = view.pair.metadata.annotations?.[requestAnnotations.forceOwner] !== undefined;
   const override = parseOverrideRequest(request);
   if (wasAsked && ofSource?.phase === "Stayed" && override?.node === source.node) {
-    const message = `${override.who} made ${source.node} the owner of the guest: ${override.why}`;
+    const message = `${override.who} made ${source.node} the owner of the VM: ${override.why}`;
     return close({ type: "Warning", reason: "OwnerForced", message }, { [LAST_OVERRIDE_ANNOTATION]: request });
   }
-  const message = `the guest is in its ordinary instance on ${source.node}, and no other node has all of it`;
+  const message = `the VM is in its original VMI on ${source.node}, and no other node has a complete copy`;
   return close({ type: "Warning", reason: "OverrideRefused", message });
 }
 

@@ -1,4 +1,4 @@
-/** The instance into which a guest migrates. It is made once the source's agent has described the machine that runs. */
+/** The target VMI of a migration. It is created once the source's agent has described the running VM. */
 import { listFacts, readFact } from "../../../api/machine-facts.ts";
 import { parseRunningMachine, type RunningMachine, RunningMachineFailure } from "../../../api/running-machine.ts";
 import { canBe, refineRunningModel } from "../../../cluster/core/objects/common-machine.ts";
@@ -13,7 +13,7 @@ import { knowsMigrations, type Migration } from "./migration-view.ts";
 
 export type Description = { readonly notes?: Pick<GuestNotes, "machine" | "running">; readonly setback?: Setback };
 
-/** Takes up the description that the source has reported; empty if there is none, or it is noted already. */
+/** Records the description that the source reported; empty if there is none or it is already recorded. */
 export function decideDescription({ view: { notes }, source, target, ofSource }: Migration): Description {
   const description = ofSource?.machine;
   if (description === undefined || notes.running?.description !== undefined) {
@@ -56,7 +56,7 @@ export function planTargetInstance(subject: Subject, { view, source, target, ofS
   if (view.notes.running?.description === undefined) {
     const says = ofSource?.message ?? source.report?.trouble;
     const why = says === undefined ? "" : `: ${says}`;
-    return { actions: [], waitsFor: `the agent on ${source.node} to describe the machine that runs${why}` };
+    return { actions: [], waitsFor: `the agent on ${source.node} to describe the running VM${why}` };
   }
   if (!knowsMigrations(target)) {
     return { actions: [], waitsFor: `the agent on ${target.node}` };

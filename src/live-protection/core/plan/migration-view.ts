@@ -1,4 +1,4 @@
-/** The migration of a guest out of its ordinary instance, as the pair's notes and the agents' reports show it. */
+/** View of a migration, built from the pair's notes and the agents' reports. */
 import { type SideLiveProtection } from "../../../api/live-protection.ts";
 import { isFinal, type Vmi } from "../../../cluster/core/objects/cluster-objects.ts";
 import { type MigrationNote, type Setback } from "../../../cluster/core/objects/migration-notes.ts";
@@ -9,10 +9,10 @@ export type Migration = {
   readonly note: MigrationNote;
   readonly source: PairSide;
   readonly target: PairSide;
-  /** What each side has reported about this attempt. */
+  /** Each side's report for this attempt. */
   readonly ofSource: SideLiveProtection | undefined;
   readonly ofTarget: SideLiveProtection | undefined;
-  /** The ordinary instance; undefined once it has ended. */
+  /** The source VMI; undefined once it has terminated. */
   readonly instance: Vmi | undefined;
 };
 
@@ -37,7 +37,7 @@ const NOTES_DAMAGED: Setback = {
   sequel: "beginAnew",
 };
 
-/** An attempt whose note is gone is called off, and its outcome is waited for like any other. */
+/** An attempt whose note is missing is cancelled, and its outcome is awaited as usual. */
 function guessNote({ pair: { spec, metadata }, sides: [source] }: PairView): MigrationNote | undefined {
   if (spec.liveProtection === undefined) {
     return undefined;
@@ -48,8 +48,8 @@ function guessNote({ pair: { spec, metadata }, sides: [source] }: PairView): Mig
 }
 
 /**
- * Whether the guest is the target's. The source's word counts first: a person may have given the guest back to it after the target,
- * which is silent now, had reported.
+ * Checks whether the target owns the guest. The source's report takes precedence: a user may have returned the guest to
+ * it after the last report of a target that is now silent.
  */
 export function hasMoved(migration: Migration): boolean {
   const { view, note, target, ofSource, ofTarget } = migration;
@@ -59,8 +59,8 @@ export function hasMoved(migration: Migration): boolean {
 }
 
 /**
- * Whether the pair is one like any other from now on. That takes an engine that has read the record, because a pair without a term is
- * taken for a new guest, and a source that needs its migrator no more.
+ * Checks whether the migration is complete. This requires an engine that has read the record, because a pair without a
+ * term is treated as a new guest, and a source that no longer needs its migrator.
  */
 export function hasArrived(migration: Migration): boolean {
   const { view, source, target, ofSource } = migration;
@@ -70,7 +70,7 @@ export function hasArrived(migration: Migration): boolean {
   return hasMoved(migration) && view.term > 0 && isSourceDone && isTakenUp;
 }
 
-/** The source has given up because the record names the target. Then the target may have the newest copy of the guest. */
+/** The source has aborted because the record names the target. Then the target may have the newest copy of the guest. */
 export const isOwnedElsewhere = ({ ofSource }: Migration): boolean =>
   ofSource?.phase === "Stayed" && ofSource.reason === "OwnedElsewhere";
 
@@ -96,9 +96,9 @@ export function hasStayed(migration: Migration, nowMs: number): boolean {
   return instance === undefined && isLost(source, nowMs) && lacksGuest(migration);
 }
 
-/** A target whose source is gone gives up when the attempt is called off. */
+/** A target whose source is gone aborts when the attempt is cancelled. */
 const lacksGuest = ({ ofTarget }: Migration): boolean => ofTarget?.phase === "Stayed";
 
-/** The source is away, and the target says that it has all of the guest. Then a person can let it run. */
+/** The source is unavailable and the target reports a complete copy, which a user can resume. */
 export const isTargetHolding = ({ source, ofTarget }: Migration): boolean =>
   isAway(source) && ofTarget?.phase === "Switch";

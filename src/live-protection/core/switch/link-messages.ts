@@ -1,9 +1,9 @@
 /**
- * What the two migrators of a guest tell one another, as lines of JSON on a connection with mutual TLS. The source connects to
+ * Control protocol between a guest's two migrators: JSON lines on a connection with mutual TLS. The source connects to
  * the port of the guest's engines. Disks and memory have connections of their own, which carry QEMU's bytes; ALPN tells the kinds
  * apart.
  *
- *   source -> offer       the machine as it runs; answered by ready or refused. A target of another attempt hangs up
+ *   source -> offer       the machine as it runs; answered by ready or refused. A target of another attempt disconnects
  *   source -> drain       no more memory is sent for now; answered by drained when QEMU has read so many bytes of it
  *   source -> switching   the disks are complete, and the rest of the memory follows
  *   target -> loaded      QEMU has all of the guest
@@ -49,7 +49,7 @@ const aMessage = aVariant({
   refused: { message: aTextOf(LINK_TEXT_MAX) },
   drain: { bytes: aNumber },
   drained: {},
-  /** `stoppedMs` is how long the guest has stood still so far. */
+  /** `stoppedMs` is how long the guest has been paused so far. */
   switching: { stoppedMs: aNumber },
   loaded: {},
   granted: {},

@@ -45,7 +45,7 @@ test("passes that get shorter are waited for, and QEMU gets a short pause meanwh
 });
 
 test.each([1, 4, 30])(
-  "passes of %d s that stay as long get the whole pause for a pass before they are given up",
+  "passes of %d s that do not shrink get the maximum pause for one pass before the copy is aborted",
   (seconds) => {
     const { verdict, pausesMs } = follow(200, (second) => ({
       sentBytes: second * MIB,
@@ -57,7 +57,7 @@ test.each([1, 4, 30])(
   },
 );
 
-test("passes that stay as long are given up after 20 s, with the pause that would do", () => {
+test("passes that do not shrink are aborted after 20 s, with the required pause", () => {
   const { second, verdict } = follow(200, (at) => ({
     sentBytes: at * 10 * MIB,
     leftBytes: (40 - 10 * (at % 4)) * MIB,
@@ -71,12 +71,12 @@ test("passes that stay as long are given up after 20 s, with the pause that woul
   });
 });
 
-test("passes that are always over when they are looked at get the whole pause, too", () => {
+test("passes that always finish between two polls also get the maximum pause", () => {
   const { pausesMs } = follow(5, (second) => ({ sentBytes: second * MIB, leftBytes: 0, pass: 1 + 10 * second }));
   expect(pausesMs.at(-1)).toBe(300);
 });
 
-test("disks whose rest does not shrink are given up after a minute, without an estimate", () => {
+test("a disk copy whose backlog does not shrink is aborted after a minute, without an estimate", () => {
   const result = follow(200, (second) => ({ sentBytes: second * 5 * MIB, leftBytes: totalBytes / 2, pass: 0 }));
   expect(result).toMatchObject({
     second: 61,

@@ -1,12 +1,12 @@
 /**
- * How far the copy of a live migration is, how long the rest takes, and whether it will ever end.
+ * Progress, estimated time and convergence of a live migration.
  *
  * QEMU sends memory in passes, each with what the guest has changed during the one before. The copy ends only if the passes get
  * shorter. Disks are copied in one sweep that goes back for what was written, so what is left of them has to shrink.
  */
 import { type MigrationReport, type Stay } from "../../../replication/core/migration-order.ts";
 
-/** One look at QEMU. Sizes are in bytes. */
+/** One poll of QEMU. Sizes are in bytes. */
 export type CopySample = {
   readonly atMs: number;
   readonly totalBytes: number;
@@ -21,7 +21,7 @@ export type CopyTrack = {
   readonly last: CopySample;
   /** The sample from which speed is counted, and the one that takes its place next. */
   readonly window: readonly [CopySample, CopySample];
-  /** When the guest's memory or disks were last seen to come closer. */
+  /** The last sample that showed progress towards convergence. */
   readonly gained: CopySample;
   /** When anything was last seen to be sent. */
   readonly sentAtMs: number;
@@ -70,7 +70,7 @@ function trackMemory({ last, passBytes, leastBytes }: CopyTrack, sample: CopySam
   return { ...gain, passBytes: [sample.leftBytes, present] };
 }
 
-/** The estimate goes by how fast the rest has shrunk lately; there is none while it does not. */
+/** Estimates from the recent rate at which the backlog shrinks; there is no estimate while it does not. */
 export function tellProgress({
   last,
   window: [first],
@@ -101,11 +101,11 @@ export function choosePauseMs(track: CopyTrack | undefined, maxPauseMs: number):
 
 export type HopelessCopy = Stay & { readonly neededPauseMs?: number };
 
-/** Undefined while the copy may still end. */
+/** Undefined while the copy may still converge. */
 export function judgeCopy(track: CopyTrack): HopelessCopy | undefined {
   const { last, gained, sentAtMs, passBytes } = track;
   if (last.atMs - sentAtMs >= SILENCE_MS_MAX) {
-    return { reason: "TargetLost", message: `the other node has taken nothing for ${SILENCE_MS_MAX / 1_000} s` };
+    return { reason: "TargetLost", message: `the other node has received nothing for ${SILENCE_MS_MAX / 1_000} s` };
   }
   const { passes, waitedMs } = measureSinceGain(track);
   const bytesPerMs = (last.sentBytes - gained.sentBytes) / waitedMs;
@@ -114,7 +114,7 @@ export function judgeCopy(track: CopyTrack): HopelessCopy | undefined {
   }
   const speed = `${((bytesPerMs * 1_000) / MIB).toFixed(1)} MiB/s`;
   if (last.pass === 0) {
-    const message = `the guest writes to its disks faster than they are copied (${speed})`;
+    const message = `the VM writes to its disks faster than they are copied (${speed})`;
     return waitedMs >= DISKS_PATIENCE_MS ? { reason: "DisksTooBusy", message } : undefined;
   }
   if (waitedMs < MEMORY_PATIENCE.ms || passes < MEMORY_PATIENCE.passes) {
@@ -122,7 +122,7 @@ export function judgeCopy(track: CopyTrack): HopelessCopy | undefined {
   }
   const changedBytes = Math.max(...passBytes);
   const message =
-    `the guest changes its memory faster than it is copied (${speed}): after ${last.pass} passes ` +
+    `the VM changes its memory faster than it is copied (${speed}): after ${last.pass} passes ` +
     `${Math.ceil(changedBytes / MIB)} MiB were still left`;
   return { reason: "MemoryTooBusy", message, neededPauseMs: Math.ceil(changedBytes / bytesPerMs) };
 }

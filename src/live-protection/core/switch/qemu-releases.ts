@@ -1,4 +1,4 @@
-/** How the releases of QEMU differ as the source of a migration, and which of them would harm their guest in one. */
+/** Version-specific behaviour of QEMU as a migration source, including the versions that are unsafe to migrate from. */
 export type QemuVersion = { readonly major: number; readonly minor: number };
 
 export type SourceFacts = {
@@ -8,13 +8,13 @@ export type SourceFacts = {
   readonly isEmulated: boolean;
 };
 
-/** It came with 8.1. Releases after 10 may count these messages by their devices, and then fail on one that no device owes. */
+/** Added in 8.1. Releases after 10 may count these messages per device, and fail on an unexpected one. */
 export const takesSwitchoverAck = ({ major, minor }: QemuVersion): boolean =>
   (major === 8 && minor >= 1) || major === 9 || major === 10;
 
 /**
  * Before 9.0 QEMU's emulation keeps its fast path for writing to a page whose dirty bit a migration has cleared
- * (`cpu_physical_memory_sync_dirty_bitmap`). The target then gets the old content of that page, and nothing tells of it.
+ * (`cpu_physical_memory_sync_dirty_bitmap`). The target then gets the old content of that page, without any error.
  */
 const missesWrites = ({ version, isEmulated }: SourceFacts): boolean => isEmulated && version.major < 9;
 
@@ -22,10 +22,10 @@ const missesWrites = ({ version, isEmulated }: SourceFacts): boolean => isEmulat
 const abortsInTheEnd = ({ commandLine }: SourceFacts): boolean =>
   /send-configuration=(off|false|no?)\b/.test(commandLine);
 
-/** Why this QEMU must not migrate its guest although it would begin to, in words for the guest's owner. */
+/** Lists user-facing reasons why a migration is unsafe although QEMU would start it. */
 export function listBlockers(source: SourceFacts): readonly string[] {
   const { major, minor } = source.version;
-  const missing = `QEMU ${major}.${minor} without KVM misses writes to memory in a migration, which 9.0 has mended`;
-  const aborting = "its QEMU was started with migration.send-configuration=off, with which a migration would end it";
+  const missing = `QEMU ${major}.${minor} without KVM misses writes to memory in a migration, which is fixed in 9.0`;
+  const aborting = "its QEMU was started with migration.send-configuration=off, with which a migration would crash it";
   return [...(missesWrites(source) ? [missing] : []), ...(abortsInTheEnd(source) ? [aborting] : [])];
 }

@@ -7,7 +7,7 @@ const section = Buffer.concat([Buffer.from("070000000b", "hex"), Buffer.from("pc
 const rest = Buffer.from("0800010000", "hex");
 const join = (parts: readonly Uint8Array[] | undefined) => parts && Buffer.concat(parts);
 
-test("the configuration section is taken out once it is whole", () => {
+test("the configuration section is removed once it is complete", () => {
   const stream = Buffer.concat([head, section, rest]);
   for (let bytes = 0; bytes < head.length + section.length; bytes += 1) {
     expect(dropConfiguration(stream.subarray(0, bytes))).toBeUndefined();

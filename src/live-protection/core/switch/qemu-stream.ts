@@ -1,9 +1,9 @@
 /**
- * The three places in which a migrator changes what the QEMUs of a migration send each other (QEMU's migration/savevm.c and
+ * Migration stream rewriting: the three changes that a migrator makes to the stream (QEMU's migration/savevm.c and
  * migration.c).
  *
  * The stream begins with 8 bytes of magic and version. A configuration section follows: the byte 7, a big-endian u32 length
- * and the machine's type. A standby is started without that section, and ends if it gets one.
+ * and the machine's type. A standby is started without that section, and exits if it gets one.
  *
  * On the return path each message is a u16 type, a u16 length and that many bytes. SHUT ends the migration at the source. Until it
  * comes QEMU refuses `cont`; afterwards it would obey KubeVirt, which resumes what it finds paused.
@@ -38,7 +38,7 @@ export function dropConfiguration(head: Uint8Array): readonly Uint8Array[] | und
   return head.length < end ? undefined : [head.subarray(0, STREAM_HEAD_BYTES), head.subarray(end)];
 }
 
-/** How many of the first bytes are whole messages that the source may get, and whether SHUT comes after them. */
+/** Returns the length of the complete messages that may be forwarded to the source, and whether SHUT follows them. */
 export function splitReturnPath(bytes: Uint8Array): { readonly passedBytes: number; readonly isShut: boolean } {
   const view = viewOf(bytes);
   let at = 0;

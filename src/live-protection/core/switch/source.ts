@@ -1,5 +1,5 @@
 /**
- * The source's half of a live migration; switch.ts has the rules.
+ * Source state machine of a live migration; switch.ts has the rules.
  *
  *   claiming --record is ours--> copying --loaded--> freezing --frozen--> declaring --InSync--> handingOver
  *       |                           |                   |                  |     |                   |
@@ -35,20 +35,20 @@ export type MigrationSource = {
   /** The newest record that was granted to this machine. */
   readonly record: QuorumRecord | undefined;
   readonly hasQemu: boolean;
-  /** The first thing that went wrong. */
+  /** The first failure. */
   readonly stay: Stay | undefined;
 };
 
 export type SourceEvent =
   | QuorumEvent
-  /** The target has all of the guest, which stands still here. */
+  /** The target has the guest's complete state, and the guest is paused here. */
   | { readonly tag: "loaded" }
   /** QEMU is frozen, and has not run since the target got its state. */
   | { readonly tag: "frozen" }
-  /** The copy has failed, the link to the target is lost, or the migration is called off. */
+  /** The copy has failed, the link to the target is lost, or the migration is cancelled. */
   | { readonly tag: "failed"; readonly stay: Stay }
   | { readonly tag: "qemuDied" }
-  /** The target says that its guest runs and is seen. */
+  /** The target reports that the guest runs and its output is open. */
   | { readonly tag: "targetRuns" }
   | { readonly tag: "restored" };
 
@@ -60,9 +60,9 @@ export type SourceEffect =
   | { readonly tag: "freeze" }
   /** Tells the target that the record names it. */
   | { readonly tag: "tellGranted" }
-  /** Closes the link, so that the target looks at the record itself. */
+  /** Closes the link, so that the target reads the record itself. */
   | { readonly tag: "hangUp" }
-  /** Lets the guest go on, and takes all of the migration out of its QEMU; answered by `restored`. */
+  /** Resumes the guest and rolls back the migration in its QEMU; answered by `restored`. */
   | { readonly tag: "restore" }
   | { readonly tag: "endStayed"; readonly stay: Stay }
   /** Kills the source's QEMU, and ends. */
@@ -70,10 +70,10 @@ export type SourceEffect =
 
 export type SourceStep = { readonly source: MigrationSource; readonly effects: readonly SourceEffect[] };
 
-const INTERRUPTED: Stay = { reason: "Interrupted", message: "the agent of the guest's node was restarted" };
-const UNDECIDED: Stay = { reason: "Interrupted", message: "the quorum did not give the guest to the other node" };
-const HANDED_BACK: Stay = { reason: "TargetLost", message: "the QEMU of the other node ended before it ran the guest" };
-const GONE: Stay = { reason: "SourceNotFound", message: "the instance has no QEMU on its node" };
+const INTERRUPTED: Stay = { reason: "Interrupted", message: "the agent of the VM's node was restarted" };
+const UNDECIDED: Stay = { reason: "Interrupted", message: "the quorum did not give the VM to the other node" };
+const HANDED_BACK: Stay = { reason: "TargetLost", message: "the QEMU of the other node ended before it ran the VM" };
+const GONE: Stay = { reason: "SourceNotFound", message: "the VMI has no QEMU on its node" };
 
 export function startSource(identity: SwitchIdentity, found: FoundSource): SourceStep {
   const source = {
@@ -131,7 +131,7 @@ const restore = (source: MigrationSource): SourceStep => go(source, "restoring",
 const endStayed = (source: MigrationSource): SourceStep =>
   go(source, "ended", { tag: "endStayed", stay: source.stay ?? UNDECIDED });
 
-/** The change by which an owner makes every earlier request void. */
+/** The change by which an owner invalidates all earlier requests. */
 const findKeepingChange = ({ identity: { peer } }: MigrationSource, record: QuorumRecord): QuorumChange =>
   record.peer === peer ? { tag: "runAlone" } : { tag: "replacePeer", peer };
 
@@ -151,7 +151,7 @@ function whileClaiming(source: MigrationSource, event: SourceEvent): SourceStep 
 function claim(source: MigrationSource, record: QuorumRecord | undefined): SourceStep {
   const { identity } = source;
   if (record !== undefined && record.owner !== identity.node) {
-    const message = `the quorum's record gives the guest to ${record.owner}`;
+    const message = `the quorum's record gives the VM to ${record.owner}`;
     return endStayed({ ...source, stay: { reason: "OwnedElsewhere", message } });
   }
   const change: QuorumChange =
@@ -209,7 +209,7 @@ function whenSettled(source: MigrationSource, answer: QuorumOutcome): SourceStep
 function settle(source: MigrationSource, record: QuorumRecord | undefined): SourceStep {
   const { identity, hasQemu } = source;
   if (record === undefined) {
-    // A record that was lost may have named the target, so a frozen guest waits for a person.
+    // A record that was lost may have named the target, so a frozen guest waits for an override.
     return hasQemu ? go(source, "settling", READ_LATER) : endStayed(source);
   }
   if (record.owner !== identity.node) {

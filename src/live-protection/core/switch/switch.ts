@@ -1,14 +1,14 @@
 /**
- * What both sides of a live migration share of its switch: the moment in which the guest goes from the source's QEMU to the target's.
+ * Shared rules of the switch: the step of a live migration in which the guest moves from the source's QEMU to the target's.
  *
- * Never two guests: the source is frozen (SIGSTOP) before the record can change, and is let go again only after a `runAlone` was
- * granted, which makes every earlier request void. The target's output is held until the record names it.
+ * No split brain: the source is frozen (SIGSTOP) before the record can change, and is resumed only after a `runAlone`
+ * was granted, which invalidates all earlier requests. The target's output is buffered until the record names it.
  *
- * Never none without need: the source is killed only when the target's guest may have been seen. A target that loses its QEMU before
- * that hands the record back.
+ * No needless loss: the source is killed only when clients may have seen the target's guest. A target that loses its
+ * QEMU before that hands the record back.
  *
- * A machine has one question to the quorum under way at a time, and gets exactly one answer to it. After an answer that does not
- * settle the matter it reads the record again, and decides on that alone.
+ * A state machine has one quorum request in flight at a time, and gets exactly one response. After an inconclusive
+ * response it rereads the record, and decides on that alone.
  */
 import {
   type QuorumChange,
@@ -41,7 +41,7 @@ export const READ_LATER: QuorumEffect = { tag: "readRecord", isLater: true };
 
 const REQUEST_PREFIX = "migration-";
 
-/** A process makes at most one request of a kind on a version, so these name it. A repetition is the same request. */
+/** A process sends at most one request per change and record version, so these form its ID and retries are idempotent. */
 export function askOn(
   { guest, node, nonce }: SwitchIdentity,
   record: QuorumRecord | undefined,

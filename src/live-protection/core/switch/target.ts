@@ -1,5 +1,5 @@
 /**
- * The target's half of a live migration; switch.ts has the rules.
+ * Target state machine of a live migration; switch.ts has the rules.
  *
  *   looking --> receiving --loaded--> holding --record names us--> starting --started--> ended(arrived)
  *      |            |                  |   ^                          |
@@ -9,7 +9,7 @@
  * A host that has lost its power begins in `looking` again, while the source may still count on the QEMU that it had. So the record
  * is read in `receiving` too, and a guest that is given to this side then is handed back, from `holding`.
  *
- * Output is held until `endArrived`. Up to then nobody has seen the guest here, so the source may still go on in its place. That
+ * Output is buffered until `endArrived`. Up to then nobody has seen the guest here, so the source may still resume in its place. That
  * lets the guest run ahead from `loaded` on, as a primary does between two checkpoints: it warms up while the quorum is asked.
  */
 import { unreachable } from "../../../lib/assert.ts";
@@ -25,7 +25,7 @@ import {
   type SwitchIdentity,
 } from "./switch.ts";
 
-/** How far an earlier migrator came in this attempt, since the host's boot. */
+/** The stage that an earlier migrator reached in this attempt, since the host booted. */
 export type TargetStage = "none" | "receiving" | "loaded" | "arrived";
 
 export type TargetPhase = "looking" | "receiving" | "holding" | "starting" | "ended";
@@ -34,11 +34,11 @@ export type MigrationTarget = {
   readonly identity: SwitchIdentity;
   readonly phase: TargetPhase;
   readonly hasQemu: boolean;
-  /** Whether the source is still heard. */
+  /** True while the source is connected. */
   readonly isLinked: boolean;
-  /** Whether a question to the quorum is under way. */
+  /** True while a quorum request is in flight. */
   readonly isAsking: boolean;
-  /** `seen`: called off before the question that is under way was put, so its answer is newer. */
+  /** `seen`: cancelled before the pending request was sent, so its response is newer. */
   readonly callOff: "no" | "asked" | "seen";
 };
 
@@ -57,18 +57,18 @@ export type TargetEvent =
 export type TargetEffect =
   | QuorumEffect
   /**
-   * Gets a QEMU and takes the copy; answered by `loaded`, `linkLost` or `qemuDied`. Before a source has come, neither is the stage
-   * `receiving` kept nor a loss told, because both end the attempt here.
+   * Obtains a QEMU and receives the copy; answered by `loaded`, `linkLost` or `qemuDied`. Until a source connects, the
+   * stage `receiving` is not persisted and no loss is reported, because either would end the attempt here.
    */
   | { readonly tag: "receive" }
-  /** Keeps the stage `loaded`, and then tells the source. */
+  /** Persists the stage `loaded`, then notifies the source. */
   | { readonly tag: "tellLoaded" }
-  /** Lets the guest run with its output held. Nothing answers it, and nothing depends on it. */
+  /** Runs the guest with its output buffered. There is no response, and nothing depends on it. */
   | { readonly tag: "runAhead" }
   | { readonly tag: "hangUp" }
-  /** Makes sure that QEMU lives and runs the guest, with its output held; answered by `started` or `qemuDied`. */
+  /** Makes sure that QEMU lives and runs the guest, with its output buffered; answered by `started` or `qemuDied`. */
   | { readonly tag: "start" }
-  /** Keeps the stage `arrived`, then opens the output, tells the source, and ends. An engine follows. */
+  /** Persists the stage `arrived`, opens the output, notifies the source, and exits. An engine starts next. */
   | { readonly tag: "endArrived" }
   /** Kills the QEMU, and ends. */
   | { readonly tag: "endDropped" };
@@ -131,7 +131,7 @@ const end = (target: MigrationTarget, tag: "endArrived" | "endDropped"): TargetS
   effects: [{ tag }],
 });
 
-/** Puts a question to the quorum, unless one is under way: the answer to that one leads to the next. */
+/** Sends a quorum request unless one is in flight, whose response then triggers the next. */
 function ask(target: MigrationTarget, question: QuorumEffect): TargetStep {
   const callOff = target.callOff === "no" ? "no" : "seen";
   return target.isAsking
@@ -157,12 +157,14 @@ function whileLooking(target: MigrationTarget, event: TargetEvent): TargetStep {
   return { ...step, effects: [{ tag: "receive" }, ...step.effects] };
 }
 
-/** This host has lost its power since the switch. Its disks are whole, and only a hand-back shows that its guest was never seen. */
+/**
+ * This host lost power after the switch. Its disks are complete, and only a hand-back proves that no client saw its guest.
+ */
 function whenFoundOwner(target: MigrationTarget, record: QuorumRecord): TargetStep {
   if (isPastMigration(record)) {
     return end(target, "endArrived");
   }
-  // The first request of a hand-back may still be on its way, and runAlone makes it void.
+  // The first request of a hand-back may still be in flight; runAlone invalidates it.
   return record.peerState === "InSync"
     ? handBack(target, record)
     : ask(target, askOn(target.identity, record, { tag: "runAlone" }));
