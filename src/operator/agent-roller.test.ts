@@ -9,7 +9,7 @@ const labels = (revision: string): object => ({ labels: { "controller-revision-h
 const longAgo = "2026-01-31T08:30:00Z";
 const ready = { conditions: [{ type: "Ready", status: "True", lastTransitionTime: longAgo }] };
 
-/** What the roller has evicted after its first look: agents of an old revision are on two nodes, a new one on the third. */
+/** Returns the pods evicted by the first poll. Two nodes have outdated agents, the third a new one. */
 async function listEvicted(
   pair: PairOn,
   { observedGeneration = 2, isStandbyGoing = false } = {},
@@ -58,12 +58,12 @@ test("an agent of an earlier revision is evicted where the guest does not run", 
   expect(await listEvicted({ runsOn: "node-a" })).toEqual(["agent-node-b"]);
 });
 
-test("one is where a guest never ran, which has nothing to lose", async () => {
+test("an agent is evicted despite a guest that never ran and has nothing to lose", async () => {
   expect(await listEvicted({ isNew: true })).toEqual(["agent-node-a"]);
   expect(await listEvicted({})).toEqual([]);
 });
 
-test("none is while a guest is not whole, or the DaemonSet's change is not taken up yet", async () => {
+test("no agent is evicted while a guest is not in sync, or the DaemonSet's change is not yet observed", async () => {
   expect(await listEvicted({ runsOn: "node-a", isInSync: false })).toEqual([]);
   expect(await listEvicted({ runsOn: "node-a" }, { isStandbyGoing: true })).toEqual([]);
   expect(await listEvicted({ runsOn: "node-a" }, { observedGeneration: 1 })).toEqual([]);
@@ -124,7 +124,7 @@ describe("with successors", () => {
     return evicted;
   }
 
-  test("those of an upgrade that follows a stuck one get their full time to be placed", async () => {
+  test("an upgrade that follows a stuck one gets the full scheduling timeout", async () => {
     beginRoll("a v1 ready", "a v2 stuck");
     expect(await listEvictedAfter(2 * ROLL_PATIENCE_MS)).toEqual([]);
     [wanted, pods] = ["v3", ["a v1 ready"]];
@@ -132,7 +132,7 @@ describe("with successors", () => {
     expect(await listEvictedAfter(10_000)).toEqual(["a v1 ready"]);
   });
 
-  test("and their full time to run", async () => {
+  test("such an upgrade also gets the full startup timeout", async () => {
     beginRoll("a v1 ready", "a v2 stuck", "b v1 ready", "b v2 stuck");
     expect(await listEvictedAfter(2 * ROLL_PATIENCE_MS)).toEqual([]);
     [wanted, pods] = ["v3", ["a v1 ready", "a v3 stuck", "b v1 ready", "b v3 waiting"]];

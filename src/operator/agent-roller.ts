@@ -1,6 +1,5 @@
 /**
- * Replaces the agents one after the other when their DaemonSet has changed, as their guests allow it. Only the leading operator
- * does this.
+ * Agent rollout controller: replaces outdated agents one at a time, when it is safe for their guests. Runs only on the leader.
  */
 import {
   type AgentPod,
@@ -39,14 +38,16 @@ type DaemonSet = KubeObject & {
   readonly status?: { readonly observedGeneration?: number };
 };
 type Revision = KubeObject & { readonly revision?: number };
-/** The times of the roll to one revision. An upgrade that follows in mid-roll has its own, because its successors are others. */
+/**
+ * Timestamps of the rollout to one revision. A second upgrade in mid-rollout resets them, because it has new successors.
+ */
 type RollTimes = Pick<AgentRollView, "beganMs" | "lastStepMs"> & { readonly wanted: string | undefined };
 type RollLook = { readonly roll: AgentRoll; readonly times: RollTimes };
 
 const labelSelector = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=agent";
 const quorumSelector = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=quorum";
 const checkEveryMs = 5_000;
-/** For a while after a replacement, when guests may be unprotected until the next one. */
+/** Polls faster after a replacement, because guests may be unprotected until the next one. */
 const haste = { checkEveryMs: 500, forMs: 30_000 };
 
 /** Runs until the signal is aborted; never rejects. */
@@ -57,7 +58,7 @@ export async function keepRollingAgents(options: AgentRollerOptions): Promise<vo
   let said = "";
   while (!signal.aborted) {
     const look = await rollAgents(options, times).catch((error: unknown) => {
-      log.warn({ error }, "agents cannot be looked after now");
+      log.warn({ error }, "the agent rollout failed; retrying");
       return undefined;
     });
     if (look !== undefined) {
@@ -71,7 +72,7 @@ export async function keepRollingAgents(options: AgentRollerOptions): Promise<vo
   }
 }
 
-/** Logs what the roll waits for, unless that was `said` last. Returns it, or nothing if the roll does not wait. */
+/** Logs what the rollout waits for, unless it equals `said`. Returns that message, or "" if it is not waiting. */
 function sayWait(roll: AgentRoll, said: string, log: Log): string {
   const says = roll.tag === "wait" ? `outdated agents wait until ${roll.until}` : "";
   if (says !== said && says !== "") {
@@ -109,7 +110,7 @@ async function rollAgents(options: AgentRollerOptions, before: RollTimes | undef
     lastStepMs: times.lastStepMs,
   });
   if (roll.tag === "replace") {
-    log.info({ pod: roll.pod, node: roll.node }, "an agent is replaced by one of the wanted version");
+    log.info({ pod: roll.pod, node: roll.node }, "replacing an outdated agent");
     const eviction = { apiVersion: "policy/v1", kind: "Eviction", metadata: { namespace, name: roll.pod } };
     await cluster.createSubresource({ kind: cachedKinds.pod, namespace, name: roll.pod }, "eviction", eviction, {
       signal,
@@ -163,7 +164,7 @@ function readStart({ status }: Pod): number | undefined {
   return startedAt === undefined ? undefined : Date.parse(startedAt);
 }
 
-/** A pod that no node takes does not say since when it is not ready. */
+/** An unscheduled pod has no transition time for Ready. */
 function readPhase(pod: Pod): Pick<AgentPod, "isGoing" | "isReady" | "sinceMs"> {
   const ready = findCondition(pod, "Ready");
   const sinceMs = Date.parse(ready?.lastTransitionTime ?? pod.metadata.creationTimestamp ?? "");

@@ -1,7 +1,4 @@
-/**
- * Replaces the members of the chart's etcd one after the other when their StatefulSets have changed. Only the leading operator
- * does this.
- */
+/** etcd rollout controller: replaces outdated members of the chart's etcd one at a time. Runs only on the leader. */
 import { findCondition, isGoing, type Pod } from "../cluster/core/objects/cluster-objects.ts";
 import { chooseOutdatedMember, type EtcdMember, type EtcdPod } from "./core/etcd-roll.ts";
 import { type Cluster } from "../platform/kube/cluster.ts";
@@ -32,7 +29,7 @@ export async function keepRollingEtcd(options: EtcdRollerOptions): Promise<void>
   const { log, signal, checkEveryMs = checkEveryMsByDefault } = options;
   while (!signal.aborted) {
     await rollEtcd(options).catch((error: unknown) => {
-      log.warn({ error }, "members of etcd cannot be looked after now");
+      log.warn({ error }, "the etcd rollout failed; retrying");
     });
     await sleep(checkEveryMs, signal);
   }
@@ -59,7 +56,7 @@ async function rollEtcd(options: EtcdRollerOptions): Promise<void> {
   const { cluster, namespace, log, signal } = options;
   const name = chooseOutdatedMember(await listEtcdMembers(options), Date.now());
   if (name !== undefined) {
-    log.info({ pod: name }, "a member of etcd is replaced by one of the wanted version");
+    log.info({ pod: name }, "replacing an outdated etcd member");
     // Evicts the pod instead of deleting it, so that its PodDisruptionBudget also protects it against a drain at the same time.
     const eviction = { apiVersion: "policy/v1", kind: "Eviction", metadata: { namespace, name } };
     await cluster.createSubresource({ kind: cachedKinds.pod, namespace, name }, "eviction", eviction, { signal });

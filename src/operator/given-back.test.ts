@@ -34,7 +34,7 @@ test.each<Case>([
   { when: "it is a side of a guest", labels: { "twinrun.dev/guest": "db-1" }, does: "nothing" },
   { when: "somebody took the marks off a side", hasPair: true, does: "nothing" },
   { when: "it is about to be protected again", isProtected: true, does: "nothing" },
-])("[unprotected-vmi-drained] an instance that was given back, drained when $when: $does", async (given) => {
+])("[unprotected-vmi-drained] a released VMI, drained when $when: $does", async (given) => {
   const {
     strategy,
     cluster,
@@ -80,7 +80,7 @@ test.each<Case>([
   expect(done).toHaveLength(given.does.endsWith("it") ? 2 : expected[given.does].length);
 });
 
-/** Instances of one node, all given back and asked to leave. Whoever is named `locked` may not be deleted. */
+/** Released VMIs on one node, all marked for eviction. The one named `locked` cannot be deleted. */
 function playDrain(names: readonly string[], evictionStrategy: string) {
   const annotations = { "twinrun.dev/guest": "db-1" };
   const status = { phase: "Running", nodeName: "node-a", evacuationNodeName: "node-a" };
@@ -110,13 +110,13 @@ function playDrain(names: readonly string[], evictionStrategy: string) {
   return { status, done, answerAt: (minute: number) => answerDrains(options, told, minute * 60_000) };
 }
 
-test("an instance that cannot be ended does not hold up the drain of the others", async () => {
+test("a VMI that cannot be deleted does not block the drain of the others", async () => {
   const { done, answerAt } = playDrain(["locked", "db"], "None");
   await answerAt(0);
   expect(done).toEqual(["ends db"]);
 });
 
-test("a drain that waits is told of for as long as it waits, because events expire", async () => {
+test("a blocked drain is reported repeatedly, because events expire", async () => {
   const { done, answerAt } = playDrain(["db"], "LiveMigrate");
   for (const minute of [0, 1, 4, 5, 6]) {
     await answerAt(minute);
@@ -124,7 +124,7 @@ test("a drain that waits is told of for as long as it waits, because events expi
   expect(done).toEqual(["DrainWaits", "DrainWaits"]);
 });
 
-test("the next drain that waits for the same instance is told of at once", async () => {
+test("the next drain that waits for the same instance is reported at once", async () => {
   const { status, done, answerAt } = playDrain(["db"], "LiveMigrate");
   for (const [minute, drainedFrom] of ["node-a", "", "node-a"].entries()) {
     status.evacuationNodeName = drainedFrom;

@@ -1,4 +1,4 @@
-/** Answers drains of instances that were given back with their VirtualMachine. Only the leading operator does this. */
+/** Drain controller for released VMIs, which keep running after their protection has ended. Runs only on the leader. */
 import { type Vmi } from "../cluster/core/objects/cluster-objects.ts";
 import { WITHOUT_REQUEST } from "../cluster/core/sides/cancelled-drain.ts";
 import { answerDrain, findFormerGuest, isDrained } from "../cluster/core/sides/given-back.ts";
@@ -26,7 +26,7 @@ const CHECK_EVERY_MS = 5_000;
 /** Events expire, after an hour by default, and a drain may wait for days. Repeated this often, the event stays one series. */
 const TELL_EVERY_MS = 5 * 60_000;
 
-/** When somebody was last told of a drain that waits, by the uid of the instance. */
+/** The time of the last event about a blocked drain, by VMI uid. */
 type Told = Map<string, number>;
 
 /** Runs until the signal is aborted; never rejects. */
@@ -51,7 +51,7 @@ export async function answerDrains(options: GivenBackOptions, told: Told, nowMs:
   for (const vmi of drained) {
     const { namespace, name, uid = "" } = vmi.metadata;
     const note = await answer(options, vmi).catch((error: unknown) => {
-      log.warn({ error, namespace, name }, "the drain of an instance that was given back cannot be answered now");
+      log.warn({ error, namespace, name }, "cannot drain a released VMI; retrying");
     });
     if (typeof note === "string" && !told.has(uid)) {
       told.set(uid, nowMs);
@@ -70,7 +70,7 @@ async function answer(options: GivenBackOptions, vmi: Vmi): Promise<string | und
   }
   const decision = answerDrain(vmi, await readStrategy(options, vmi));
   if (decision.tag === "end") {
-    log.info({ namespace, name }, "its node is drained, and nobody else ends this instance");
+    log.info({ namespace, name }, "deleting a released VMI, because its node is being drained");
     await cluster.remove({ kind: cachedKinds.vmi, namespace, name }, { uid, signal });
   }
   return decision.tag === "wait" ? decision.message : undefined;
@@ -81,14 +81,14 @@ async function readStrategy(options: GivenBackOptions, { metadata }: Vmi): Promi
   return readText(machine?.spec, "template", "spec", "evictionStrategy") ?? (await readDefault(options));
 }
 
-/** An instance is not given back just because its marks were removed: its ProtectedVM and its pair must be gone, too. */
+/** Removed labels and annotations do not make a VMI released: its ProtectedVM and its pair must be gone, too. */
 function isGivenBack({ caches, namespace }: GivenBackOptions, vmi: Vmi): boolean {
   const guest = findFormerGuest(vmi);
   const isProtected = caches.protectedVms.listBy("machine", keyOf(vmi.metadata)).length > 0;
   return guest !== undefined && !isProtected && caches.pairs.get(keyOf({ namespace, name: guest })) === undefined;
 }
 
-/** What the cluster does with guests that say nothing about evictions. */
+/** Reads the cluster's default eviction strategy. */
 async function readDefault({ cluster, signal }: GivenBackOptions): Promise<string | undefined> {
   const { items } = await cluster.list<KubeObject & { readonly spec?: unknown }>(
     kindOf("kubevirt.io/v1", "KubeVirt"),

@@ -9,7 +9,7 @@ import { type KubeClusterOptions, KubeProtectedVmCluster } from "./kube-protecte
 const LOST = { host: "192.0.2.1", port: 7400 };
 const ALIVE = { host: "192.0.2.2", port: 7400 };
 
-/** The record of a guest that began with both quorums is taken out, of which LOST does not answer. */
+/** Deletes the record of a guest that has both quorums, of which LOST does not respond. */
 async function deleteRecord(quorum: SplitSitePair["spec"]["quorum"]): Promise<readonly string[]> {
   const asked: string[] = [];
   const quorumRecords: KubeClusterOptions["quorumRecords"] = {
@@ -27,7 +27,7 @@ async function deleteRecord(quorum: SplitSitePair["spec"]["quorum"]): Promise<re
   return asked;
 }
 
-test("a guest is not gone before its record is, in a quorum that others still ask", async () => {
+test("a deletion waits until the record is removed from a quorum that is still in use", async () => {
   await expect(deleteRecord({ preferred: ["192.0.2.1:7400"], alternate: ["192.0.2.2:7400"] })).rejects.toThrow(
     new Error("it does not answer"),
   );

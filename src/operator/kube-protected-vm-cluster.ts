@@ -1,4 +1,4 @@
-/** The reconciler's cluster, over the API server: what is seen comes from copies, what is done goes to the server. */
+/** Kubernetes implementation of ProtectedVmCluster: reads come from informer caches, writes go to the API server. */
 import { type DrPolicy, parseDrPolicy } from "../api/dr-policy.ts";
 import { type GuestPair, parseGuestPair } from "../api/guest-pair.ts";
 import { parseProtectedVm, type ProtectedVm, type ProtectedVmStatus } from "../api/protected-vm.ts";
@@ -76,7 +76,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
   /** Each leadership creates a new instance. */
   readonly #leadingSinceMs = Date.now();
   readonly #options: KubeClusterOptions;
-  /** Pairs as the server has them since we applied them: the copy may be a moment behind. */
+  /** Recently applied pairs, as the server returned them: the cache may lag behind. */
   readonly #applied = new Map<string, Applied>();
 
   constructor(options: KubeClusterOptions) {
@@ -308,7 +308,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     await ignore("NotFound", this.#options.cluster.patch({ kind: cachedKinds.protectedVm, namespace, name }, patch));
   }
 
-  /** An instance that is going takes its guest along; the guest's other side is thawed when it goes on there. */
+  /** If the VMI is gone, the guest is thawed on its other side once it resumes there. */
   async #thaw(name: ObjectName): Promise<void> {
     const kind = { ...cachedKinds.vmi, apiVersion: "subresources.kubevirt.io/v1" };
     await ignore("NotFound", this.#options.cluster.putSubresource({ kind, ...name }, "unfreeze", {}));
@@ -340,7 +340,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     }
   }
 
-  /** The patch names the uid: without it a ProtectedVM that is gone would be created anew. */
+  /** The patch names the uid: without it a ProtectedVM that is gone would be recreated. */
   #applyMetadata({ apiVersion, kind, metadata }: ProtectedVm, fields: Json): Promise<KubeObject> {
     const { namespace, name, uid } = metadata;
     const intent = { apiVersion, kind, metadata: { ...fields, namespace, name, uid } };
@@ -361,7 +361,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     const { nowMs } = observed;
     const { name } = pair.metadata;
     const { port, sides } = pair.spec;
-    // A side that is replaced may have got the guest since. Other changes are put right by the next plan.
+    // The guest may have moved to the replaced side meanwhile. Other stale changes are corrected by the next plan.
     const isKept = ({ node, vmi }: (typeof sides)[number]): boolean =>
       sides.some((side) => side.node === node && side.vmi.namespace === vmi.namespace);
     if (observed.pair?.spec.sides.every(isKept) === false) {
@@ -370,7 +370,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     const used = listUsedPorts(this.#listPairs().filter(({ metadata }) => metadata.name !== name));
     const nodes = sides.map(({ node }) => node);
     if (!isFree(port, used, nodes)) {
-      throw new Outdated({ code: "Outdated" }, `port ${port} was given to another guest in the same moment`);
+      throw new Outdated({ code: "Outdated" }, `port ${port} was given to another VM in the same moment`);
     }
     const taken = findPlaceTaken(observed, nodes);
     if (taken !== undefined) {
@@ -399,13 +399,13 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     const resource = kind === "Secret" ? cachedKinds.secret : cachedKinds.configMap;
     const found = await cluster.read<KubeObject & Json>({ kind: resource, ...source });
     if (found === undefined) {
-      const says = `the guest's volumes name ${kind} ${source.name}, which is not in namespace ${source.namespace}; make it`;
+      const says = `the VM's volumes name ${kind} ${source.name}, which is not in namespace ${source.namespace}; create it`;
       throw new SourceMissing({ code: "SourceMissing" }, says);
     }
     const { data, binaryData, type } = found;
     const existing = await cluster.read<KubeObject>({ kind: resource, ...target });
     if (existing !== undefined && existing.metadata.labels?.[GUEST_LABEL] !== metadata.labels[GUEST_LABEL]) {
-      const says = `${kind} ${target.namespace}/${target.name} is another guest's; give ${source.name} another name`;
+      const says = `${kind} ${target.namespace}/${target.name} is another VM's; give ${source.name} another name`;
       throw new SourceMissing({ code: "SourceMissing" }, says);
     }
     await cluster.apply<KubeObject>(
@@ -419,7 +419,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
     await ignore("NotFound", this.#options.cluster.patch({ kind: CHANGEABLE[kind], ...name }, patch, options));
   }
 
-  /** An agent may have asked for something else since; what is deleted does not come back. */
+  /** Checks that the pair is unchanged first, because an agent's request may be newer and deletion is irreversible. */
   async #delete(action: Extract<Action, { tag: "deleteObject" }>, { pair }: Observed): Promise<void> {
     const { cluster } = this.#options;
     const { kind, name, uid, resourceVersion } = action;
@@ -433,7 +433,7 @@ export class KubeProtectedVmCluster implements ProtectedVmCluster {
   async #assertUnchanged({ metadata: { namespace, name, resourceVersion } }: GuestPair): Promise<void> {
     const newest = await this.#options.cluster.read<KubeObject>({ kind: cachedKinds.pair, namespace, name });
     if (newest?.metadata.resourceVersion !== resourceVersion) {
-      throw new Outdated({ code: "Outdated" }, "the guest's agents have reported something new");
+      throw new Outdated({ code: "Outdated" }, "the VM's agents have reported something new");
     }
   }
 

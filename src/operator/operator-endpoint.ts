@@ -1,8 +1,8 @@
 /**
- * What may be asked of the operator over HTTP:
+ * HTTP endpoints of the operator:
  *
- *   GET /healthz, /readyz   `ok`, or 503: plain, for kubelet's probes, and nothing else is said there
- *   GET /metrics            Prometheus text: only by mutual TLS, with a certificate of Twinrun's CA that may read figures
+ *   GET /healthz, /readyz   `ok`, or 503: plain HTTP, only for the kubelet's probes
+ *   GET /metrics            Prometheus text: only by mutual TLS, with a certificate of Twinrun's CA that may read metrics
  */
 import { createServer, type RequestListener, type Server } from "node:http";
 import { createServer as createSecureServer, type Server as SecureServer } from "node:https";
@@ -14,7 +14,7 @@ import { METRICS_CONTENT_TYPE } from "../platform/telemetry/metrics.ts";
 
 export type Address = { readonly host: string; readonly port: number };
 
-/** PEM; the newest is asked for at every connection, so that it can be renewed. */
+/** PEM. It can be renewed while the server runs. */
 export type ServerCertificate = {
   readonly cert: string | Buffer;
   readonly key: string | Buffer;
@@ -22,9 +22,9 @@ export type ServerCertificate = {
 };
 
 export type Readers = {
-  /** Whether who shows this certificate may read. */
+  /** Checks whether the client's certificate may read metrics. */
   readonly isReader: (socket: TLSSocket) => boolean;
-  /** Is called with a function that takes the next certificate. */
+  /** Registers a callback for renewed certificates. */
   readonly renewed: (use: (next: ServerCertificate) => void) => void;
 };
 

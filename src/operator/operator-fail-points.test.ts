@@ -19,7 +19,7 @@ describe("fail points", () => {
     rmSync(directory, { recursive: true });
   });
 
-  test("strike once, at the step they name, after as many passes as they were told", () => {
+  test("fire once, at the named step, after the given number of skips", () => {
     const file = join(directory, "fail-point");
     const pass = openFailPoints({ TWINRUN_FAIL_POINTS: "1", TWINRUN_FAIL_POINT_FILE: file }, die);
     pass?.("applyPair");

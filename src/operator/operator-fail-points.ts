@@ -1,9 +1,9 @@
 /**
- * Fail points: death right after a named action, for tests of an operator that is killed at every step.
+ * Fail points: crash right after a named action, for tests that kill the operator at every step.
  *
- * Armed only where the environment says TWINRUN_FAIL_POINTS=1 and names a file in TWINRUN_FAIL_POINT_FILE. It is looked for after
- * every action: one line "<action> [skip]", where the action is the tag of plan-types.ts, `writeStatus` or `any`, and `skip`
- * says how often to pass it unharmed. The file is removed before the process dies, so a fail point strikes once.
+ * Armed only if TWINRUN_FAIL_POINTS=1 and TWINRUN_FAIL_POINT_FILE names a file. The file is read after every action and
+ * has one line, "<action> [skip]". The action is a tag of plan-types.ts, `writeStatus` or `any`; `skip` is the number
+ * of matches to ignore. The file is removed before the crash, so a fail point fires once.
  */
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 

@@ -6,7 +6,7 @@ import { parseOperatorFlags } from "./operator-flags.ts";
 const calm = ["--namespace=twinrun", "--identity=operator-0", "--hook-image=twinrun:1"];
 
 describe("the operator's flags", () => {
-  test("what is left out has a default", () => {
+  test("omitted flags have defaults", () => {
     expect(parseOperatorFlags(calm)).toEqual({
       settings: {
         namespace: "twinrun",

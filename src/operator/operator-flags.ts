@@ -21,23 +21,23 @@ import { parseFlags } from "../platform/linux/flag-parser.ts";
 
 export type OperatorFlags = {
   readonly settings: OperatorSettings;
-  /** Who makes the authorities of the installation. */
+  /** The issuer of the installation's CAs. */
   readonly authority: AuthoritySource;
   /** The Service and other addresses of the quorum, where records of guests are removed; none if the records are Leases. */
   readonly quorumService: string | undefined;
   readonly quorum: readonly Address[];
-  /** The watchdogs that are told of the nodes and of planned work. */
+  /** The watchdogs that receive reports about nodes and planned work. */
   readonly watchdogs: readonly Address[];
   readonly identity: string;
   readonly kubeconfig: string | undefined;
   readonly health: Address | undefined;
   readonly metrics: Address | undefined;
-  /** Where API servers ask for the screens and serial lines of guests. */
+  /** Listen address of the aggregated API for VNC and serial consoles. */
   readonly streams: Address | undefined;
   readonly tls: { readonly certPath: string; readonly keyPath: string; readonly caPath: string } | undefined;
   readonly logLevel: LogLevel;
   readonly vault: VaultFlags | undefined;
-  /** Where the probes' figures go by OTLP. */
+  /** OTLP destination for probe metrics. */
   readonly otlp: WebTarget | undefined;
   /** Undefined where no guest is to be probed. */
   readonly probing: ProberSettings | undefined;
@@ -88,7 +88,7 @@ export function parseOperatorFlags(args: readonly string[], environment: NodeJS.
   const { namespace, "allowed-sidecar-images": images = "" } = values;
   const guestsNamespace = values["guests-namespace"] ?? `${namespace}-guests`;
   if (guestsNamespace === namespace) {
-    throw new FlagFailure("--guests-namespace must be another one than --namespace, where the certificates are");
+    throw new FlagFailure("--guests-namespace must differ from --namespace, where the certificates are");
   }
   return {
     settings: {
@@ -125,7 +125,7 @@ function parseProbing(text: string | undefined): ProberSettings | undefined {
     return text === undefined ? undefined : parseProberSettings(JSON.parse(text));
   } catch (error) {
     throw new FlagFailure(
-      error instanceof SyntaxError ? `${PROBING_VARIABLE} is no JSON: ${error.message}` : messageOf(error),
+      error instanceof SyntaxError ? `${PROBING_VARIABLE} is not valid JSON: ${error.message}` : messageOf(error),
     );
   }
 }
@@ -133,7 +133,7 @@ function parseProbing(text: string | undefined): ProberSettings | undefined {
 function parsePorts(text: string): OperatorSettings["ports"] {
   const [low = NaN, high = NaN] = text.split("-").map(Number);
   if (!(low >= 1 && high <= 65_535 && low <= high)) {
-    throw new FlagFailure(`--ports ${text} is no LOW-HIGH, such as 7100-8099`);
+    throw new FlagFailure(`--ports ${text} is not LOW-HIGH, such as 7100-8099`);
   }
   return { low, high };
 }

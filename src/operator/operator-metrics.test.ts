@@ -25,7 +25,7 @@ function read(view: Partial<OperatorView>, family: string): readonly string[] {
     .map(({ labels, value }) => `${Object.values(labels).join(" ")} ${value}`);
 }
 
-/** A guest that ran on node-a, as its agents told last, and what the operator makes of it. */
+/** A guest that ran on node-a, with its agents' last reports and the operator's status. */
 function buildGuest(pair: PairOn, reason: string, status: Partial<ProtectedVmStatus> = {}): Partial<OperatorView> {
   const found = buildPairOn("web", pair);
   const ready = { type: "Ready", status: "False", reason, message: "", lastTransitionTime: at } as const;

@@ -1,6 +1,6 @@
 /**
- * The operator's figures for Prometheus. How a guest does its agents tell; here is what is still known when they are silent: which
- * guests nobody runs, and which nodes are away that guests have a side on.
+ * Prometheus metrics of the operator. Agents export per-guest metrics; these cover what is known even when agents are
+ * down: which guests are not running, and which of their nodes are unavailable.
  */
 import { type DrPolicyStatus } from "../api/dr-policy.ts";
 import { type ProtectedVmStatus } from "../api/protected-vm.ts";
@@ -41,20 +41,20 @@ export class OperatorMetrics {
   readonly #leader = this.#registry.gauge({ name: "twinrun_operator_leader", help: "1 while this replica leads." });
   readonly #duration = this.#registry.histogram({
     name: "twinrun_operator_reconcile_seconds",
-    help: "How long one look at a ProtectedVM took.",
+    help: "Duration of one reconcile of a ProtectedVM.",
     bounds: BOUNDS,
   });
   readonly #failures = this.#registry.counter({
     name: "twinrun_operator_reconcile_failures_total",
-    help: "Looks at a ProtectedVM that failed and were tried again.",
+    help: "Reconciles of a ProtectedVM that failed and were retried.",
   });
   readonly #waiting = this.#registry.gauge({
     name: "twinrun_operator_queue_waiting",
-    help: "ProtectedVMs that need a look now or at a known time.",
+    help: "ProtectedVMs that are queued or scheduled for a reconcile.",
   });
   readonly #failing = this.#registry.gauge({
     name: "twinrun_operator_queue_failing",
-    help: "ProtectedVMs whose last look failed.",
+    help: "ProtectedVMs whose last reconcile failed.",
   });
   readonly #guests = this.#registry.gauge({
     name: "twinrun_protected_vms",
@@ -63,24 +63,24 @@ export class OperatorMetrics {
   });
   readonly #isolated = this.#registry.gauge({
     name: "twinrun_component_isolated",
-    help: "1 for each part of a ProtectedVM's sides that failed again and again, until a person clears it.",
+    help: "1 for each component of a ProtectedVM's replicas that failed repeatedly, until a user clears it.",
     labelNames: ["namespace", "name", "node", "component"],
   });
   readonly #hardware = this.#registry.gauge({
     name: "twinrun_node_hardware_fault",
-    help: "1 for each part that is not well and not ignored, on a node where a guest has a side.",
+    help: "1 for each hardware fault that is not ignored, on a node where a VM has a replica.",
     labelNames: ["node", "part", "code", "predicts_loss"],
   });
   readonly #running = this.#registry.gauge({
     name: "twinrun_protected_vm_running",
     help:
-      "1 while a node runs the guest, 0 while none does; absent before its first start, after it shut itself down, and " +
-      "while its node is not Ready but not yet considered lost. The node is where the guest runs, or ran last.",
+      "1 while a node runs the VM, 0 while none does; absent before its first start, after it shut itself down, and " +
+      "while its node is not Ready but not yet considered lost. The node is where the VM runs, or ran last.",
     labelNames: ["namespace", "name", "guest", "node"],
   });
   readonly #nodeSides = this.#registry.gauge({
     name: "twinrun_node_sides",
-    help: "How many guests have a side on the node, for the state that the node is in; 0 for the other states.",
+    help: "How many VMs have a replica on the node, for the state that the node is in; 0 for the other states.",
     labelNames: ["node", "state"],
   });
   readonly #recovery = new RecoveryGauges(this.#registry);
@@ -171,7 +171,7 @@ export class OperatorMetrics {
   }
 }
 
-/** Recovery points, as the statuses tell of them. How old they are to the second the agents tell. */
+/** Recovery point gauges, derived from statuses. The agents export the exact age. */
 class RecoveryGauges {
   readonly #fresh: Gauge;
   readonly #superseded: Gauge;
@@ -182,13 +182,13 @@ class RecoveryGauges {
     this.#fresh = registry.gauge({
       name: "twinrun_recovery_point_fresh",
       help:
-        "1 while the guest's newest recovery point is as new as its DRPolicy wants, else 0; absent while the guest does not run, and " +
+        "1 while the VM's newest recovery point meets its RPO, else 0; absent while the VM does not run, and " +
         "while everything is sent to the vault for the first time.",
       labelNames,
     });
     this.#superseded = registry.gauge({
       name: "twinrun_recovery_superseded",
-      help: "1 while another site runs the guest, after it was started there from its recovery points.",
+      help: "1 while another site runs the VM, after it was started there from its recovery points.",
       labelNames,
     });
     this.#reachable = registry.gauge({
@@ -228,7 +228,7 @@ class RecoveryGauges {
 const findReason = (status: ProtectedVmStatus | undefined): string | undefined =>
   status?.conditions?.find(({ type }) => type === "Ready")?.reason;
 
-/** A guest that migrates into its first protection is like one that was not started yet, unless it stands still in the switch. */
+/** A guest that migrates into its first protection is like one that was not started yet, unless it is paused for the switch. */
 function findRunning(status: ProtectedVmStatus, pair: PairLike): { runs: boolean; node: string } | undefined {
   const migration = findToldMigration(pair);
   if (migration !== undefined) {
@@ -263,7 +263,7 @@ const STATES: { readonly [Obstacle in NodeObstacle]?: NodeSidesState } = {
   agentNotReady: "AgentMissing",
 };
 
-/** Planned work comes first: a node in maintenance is often switched off. One that Kubernetes has no Node of any more is away. */
+/** Maintenance takes precedence, because such a node is often powered off. A deleted Node counts as NotReady. */
 function stateOf(node: ClusterNode | undefined, agents: readonly Pod[]): NodeSidesState {
   if (node === undefined || findMaintenance(node) !== undefined) {
     return node === undefined ? "NotReady" : "InMaintenance";

@@ -1,6 +1,6 @@
 /**
- * The operator: copies of the cluster, a queue of ProtectedVMs that need a look, and a reconciler that looks. Copies are kept
- * by every replica, so that the next leader knows the cluster when it begins; only the leader works.
+ * The operator: informer caches, work queues and reconcilers. Every replica maintains the caches, so that a new leader
+ * can start at once; only the leader reconciles.
  */
 import { type ProberSettings } from "../monitoring/api/prober-settings.ts";
 import { type OperatorSettings } from "../cluster/core/guest/plan-types.ts";
@@ -38,15 +38,15 @@ export type OperatorOptions = {
   readonly certificateWatch?: CertificateWatch | undefined;
   readonly cluster: Cluster;
   readonly settings: OperatorSettings;
-  /** Whether cert-manager makes the authorities of the installation. */
+  /** Whether cert-manager issues the CAs of the installation. */
   readonly usesCertManager: boolean;
-  /** Whether the replicas serve screens and serial lines of guests. */
+  /** Whether the replicas serve VNC and serial consoles of guests. */
   readonly servesStreams: boolean;
-  /** Whether a watchdog is told of the nodes. */
+  /** Whether a watchdog receives reports about the nodes. */
   readonly hasWatchdog: boolean;
   /** Undefined where no guest is to be probed. */
   readonly probing?: { readonly settings: ProberSettings; readonly peers: MonitoringPeers } | undefined;
-  /** Also exports the probes' figures under OpenTelemetry's names. */
+  /** Also exports the probes' metrics under OpenTelemetry's names. */
   readonly otlp?: OtlpExporter | undefined;
   readonly quorumRecords: QuorumRecords;
   readonly recoveries: Recoveries;
@@ -59,7 +59,7 @@ export type OperatorOptions = {
 
 /** Shorter than usual: if the leader is lost together with its node, nothing is reconciled for this long. */
 const LEASE_TIMING = { leaseMs: 7_000, renewMs: 5_000, retryMs: 1_000 };
-/** A ProtectedVM is looked at now and then though nothing seems to have changed. */
+/** Every ProtectedVM is reconciled at this interval, even without changes. */
 const RESYNC_MS = 600_000;
 
 export class Operator {
@@ -99,8 +99,8 @@ export class Operator {
   }
 
   /**
-   * Leads whenever its time comes, until `stop`. An API server that is away takes the lead from every replica; were that the end of
-   * the process, the kubelet would wait longer before each start, up to five minutes.
+   * Runs for leader election until `stop`. An API server outage makes every replica lose leadership; if the process
+   * exited then, the kubelet's restart backoff would grow to five minutes.
    */
   async run(stop: AbortSignal): Promise<ElectionEnd> {
     const { cluster, settings, identity, log } = this.#options;

@@ -1,9 +1,9 @@
 /**
- * Observes, plans, reports, acts: one ProtectedVM at a time, as often as it is asked to.
+ * ProtectedVM reconciler: observes, plans, writes the status, then acts.
  *
- * The status is written before anything is done, so that an operator that dies leaves its intention visible. What it knows
- * besides what it sees is only what spares others its repetitions: the status it wrote last, which its cache may not have yet,
- * and the events it told. All of it may be lost at any moment.
+ * The status is written first, so that the intent stays visible if the operator crashes. Its only in-memory state
+ * serves deduplication: the last written status, which the cache may not have yet, and the recorded events. It may be
+ * lost at any time.
  */
 import { type ProtectedVm, type ProtectedVmStatus } from "../api/protected-vm.ts";
 import { type Action, type Observed, type Plan, type PlannedEvent } from "../cluster/core/guest/plan-types.ts";
@@ -13,7 +13,7 @@ import { Failure } from "../lib/failure.ts";
 import { type Log } from "../platform/telemetry/log.ts";
 import { elapsedSince } from "../lib/elapsed.ts";
 
-/** What is remembered of a ProtectedVM from one pass to the next. */
+/** State of a ProtectedVM that is carried from one reconcile to the next. */
 export type Remembered = {
   readonly previous: ProtectedVmStatus | undefined;
   readonly refusal: string | undefined;
@@ -22,7 +22,7 @@ export type Remembered = {
 /** The cluster has changed since the plan was made, so a new plan is needed. */
 export class Outdated extends Failure<{ readonly code: "Outdated" }> {}
 
-/** What the reconciler needs of the cluster; implemented over src/platform/kube, and by a simulated cluster in tests. */
+/** The reconciler's interface to the cluster; implemented over src/platform/kube, and by a simulated cluster in tests. */
 export interface ProtectedVmCluster {
   /** Reads from caches; undefined if the ProtectedVM does not exist. `key` is NAMESPACE/NAME. */
   observe(key: string, remembered: Remembered, nowMs: number): Observed | undefined;
@@ -31,7 +31,7 @@ export interface ProtectedVmCluster {
   perform(action: Action, observed: Observed): Promise<void>;
   /** Never fails, because nothing depends on an event. */
   record(protectedVm: ProtectedVm, event: PlannedEvent): void;
-  /** What a person has to know about an error that does not go away by trying again; undefined for any other error. */
+  /** Returns a user-facing message for a permanent error; undefined for a transient one. */
   explainRefusal(error: unknown): Promise<string> | string | undefined;
 }
 
@@ -62,7 +62,7 @@ const forgetful = (): Known => ({
 });
 
 const REFUSED_RECHECK_MS = 30_000;
-/** How soon to look again if the cache is a moment old. */
+/** Requeue delay after a stale cache read. */
 const OUTDATED_RECHECK_MS = 50;
 const TOLD_FOR_MS = 60_000;
 
@@ -74,7 +74,7 @@ export class ProtectedVmReconciler {
     this.#options = options;
   }
 
-  /** Returns when to look again even if nothing changes. An error means: soon, and less soon each time. */
+  /** Returns the requeue delay, if any. An error requeues with exponential backoff. */
   async reconcile(key: string): Promise<number | undefined> {
     const { cluster, log } = this.#options;
     const observed = this.#observe(key);
@@ -87,13 +87,13 @@ export class ProtectedVmReconciler {
     const statusAfterMs = await this.#report(observed, known, plan);
     try {
       for (const action of plan.actions) {
-        log.info({ protectedVm: key, ...describe(action) }, "acts");
+        log.info({ protectedVm: key, ...describe(action) }, "performing an action");
         await cluster.perform(action, observed);
         this.#options.pass?.(action.tag);
       }
     } catch (error) {
       if (error instanceof Outdated) {
-        log.debug({ protectedVm: key, why: error.message }, "plans again");
+        log.debug({ protectedVm: key, why: error.message }, "the plan is stale; replanning");
         return OUTDATED_RECHECK_MS;
       }
       return await this.#refuse(key, known, error);
@@ -122,7 +122,7 @@ export class ProtectedVmReconciler {
     return cluster.observe(key, { previous: undefined, refusal: undefined }, nowMs());
   }
 
-  /** Returns when words that are others, or figures that moved, may be written. */
+  /** Returns the delay after which a rate-limited change of messages or metrics may be written. */
   async #report(
     { protectedVm, previous, nowMs }: Observed,
     known: Known,

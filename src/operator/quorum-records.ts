@@ -1,6 +1,6 @@
 /**
- * Takes the records of guests that are gone out of the quorum, where its store is not the API server. A connection is made for
- * each: guests do not end often, and an operator is not needed for anything else of the quorum's.
+ * Quorum record cleanup for deleted guests, where the quorum's store is not the API server. Each removal opens its own
+ * connection: deletions are rare, and the operator has no other use for the quorum.
  */
 import {
   type EndpointSlice,

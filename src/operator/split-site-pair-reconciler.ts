@@ -1,4 +1,4 @@
-/** Keeps the status of SplitSitePairs; there is nothing else to be done for one. */
+/** SplitSitePair reconciler. It only maintains the status. */
 import { type GuestPair, parseGuestPair } from "../api/guest-pair.ts";
 import { parseSplitSitePair, type SplitSitePairStatus } from "../api/split-site-pair.ts";
 import { planSplitSiteStatus, withoutSiteFigures } from "./core/split-sites.ts";
@@ -30,7 +30,7 @@ export class SplitSitePairReconciler {
     this.#options = options;
   }
 
-  /** Returns when to look again: only if something is known that may not be written yet. */
+  /** Returns a requeue delay only if a status write is rate-limited. */
   async reconcile(name: string): Promise<number | undefined> {
     const { caches, nowMs, isLeader } = this.#options;
     const stored = caches.splitSitePairs.get(name);

@@ -61,7 +61,7 @@ const plan = (
 const replaced = (letter: string) => ({ tag: "replace", pod: `agent-${letter}`, node: `node-${letter}` });
 
 describe("agents are replaced", () => {
-  test("not at all while each is as it should be", () => {
+  test("not at all while all are up to date", () => {
     expect(plan([agent("a", { isOutdated: false })], [pair("web", "a b")])).toEqual({ tag: "done" });
     expect(plan([agent("a", { isGoing: true })], [])).toEqual({ tag: "done" });
   });
@@ -72,14 +72,14 @@ describe("agents are replaced", () => {
     expect(plan(agents, [])).toEqual(replaced("a"));
   });
 
-  test("only while every guest is whole, for a quarter of an hour at most where it has nothing to do with the node", () => {
+  test("only while every guest is in sync, waiting at most 15 minutes for guests of other nodes", () => {
     const agents = [agent("a"), agent("b"), agent("c")];
     const pairs = [pair("web", "a b", { isWhole: false })];
     expect(plan(agents, pairs)).toEqual({ tag: "wait", until: textWith("web") });
     expect(plan(agents, pairs, { waitedMs: ROLL_PATIENCE_MS })).toEqual(replaced("b"));
   });
 
-  test("never where a guest has its only whole copy, or may have", () => {
+  test("never where a guest has its only complete copy, or may have", () => {
     const alone = [pair("web", "a b", { isWhole: false })];
     const says = { tag: "wait", until: textWith("web") };
     expect(plan([agent("a")], alone, { waitedMs: ROLL_PATIENCE_MS })).toEqual(says);
@@ -87,7 +87,7 @@ describe("agents are replaced", () => {
     expect(plan([agent("b")], unknown, { waitedMs: ROLL_PATIENCE_MS })).toEqual(says);
   });
 
-  test("not while a guest lacks what it needs to lose the side there", () => {
+  test("not while a guest could not survive the loss of its side there", () => {
     const [quorum, way] = ["a response from the quorum", "a working uplink on node-b"];
     const unheard = [pair("web", "a b", { lacks: quorum, lacksToMove: quorum })];
     expect(plan([agent("a"), agent("b")], unheard)).toEqual({ tag: "wait", until: textWith("web", quorum) });
@@ -97,7 +97,7 @@ describe("agents are replaced", () => {
     expect(plan([agent("a"), agent("b")], unreachable)).toEqual(replaced("b"));
   });
 
-  test("after the quorum, for a quarter of an hour at most: a guest whose agent goes stands still until that answers", () => {
+  test("after the quorum, waiting at most 15 minutes: a guest whose agent stops is paused until the quorum responds", () => {
     const pairs = [pair("web", "a b")];
     const says = { tag: "wait", until: textWith("etcd") };
     expect(plan([agent("a"), agent("b")], pairs, { isQuorumChanging: true })).toEqual(says);
@@ -111,7 +111,7 @@ describe("agents are replaced", () => {
     expect(plan([agent("a")], alone, { resting: ["node-b"] })).toMatchObject({ tag: "wait" });
   });
 
-  test("one after the other: the one before has to be ready, and to have said what it knows", () => {
+  test("one at a time: the previous agent must be ready and have reported", () => {
     const fresh = agent("a", { isOutdated: false, sinceMs: nowMs - AGENT_SETTLE_MS + 1 });
     expect(plan([fresh, agent("b")], [])).toEqual({
       tag: "wait",
@@ -124,7 +124,7 @@ describe("agents are replaced", () => {
     });
   });
 
-  test("at once where it does not become ready: the new version may mend that", () => {
+  test("at once where it does not become ready: the new version may fix that", () => {
     const broken = agent("b", { isReady: false, sinceMs: nowMs - 60_000 });
     expect(plan([agent("a"), broken], [pair("web", "a b", { isWhole: false })])).toEqual(replaced("b"));
   });
@@ -154,12 +154,12 @@ describe("an agent with a successor beside it is replaced", () => {
     expect(plan([...old, successor("a", "never"), successor("b", "never")], [], waited)).toEqual(awaited("a"));
   });
 
-  test("also without one, if that has found no room on the node for a minute", () => {
+  test("also without one, if that could not be scheduled for a minute", () => {
     expect(plan([...old, successor("b")], [], surging)).toEqual(awaited("a"));
     expect(plan([...old, successor("b")], [], { ...surging, waitedMs: SUCCESSOR_PLACING_MS })).toEqual(replaced("a"));
   });
 
-  test("not while its successor is being deleted: that one has found room, and so will the next", () => {
+  test("not while its successor is being deleted: that one was scheduled, so the next will be", () => {
     const deleted = { ...successor("a", "never"), isGoing: true };
     expect(plan([agent("a"), deleted], [], { ...surging, waitedMs: ROLL_PATIENCE_MS })).toEqual(awaited("a"));
   });
@@ -173,7 +173,7 @@ describe("an agent with a successor beside it is replaced", () => {
   });
 });
 
-describe("between releases whose engines do not understand each other", () => {
+describe("between releases whose engines are incompatible", () => {
   const divided = { isWhole: false, isDivided: true };
 
   test("the outdated agent of a guest is replaced next, also where the guest runs, whatever is copied elsewhere", () => {
@@ -190,7 +190,7 @@ describe("between releases whose engines do not understand each other", () => {
     expect(plan(agents, [...pairs, pair("mail", "a b")])).toMatchObject({ tag: "wait" });
   });
 
-  test("but not while that would end another guest's only copy, nor while the guest could not go on alone", () => {
+  test("but not while that would end another guest's only copy, nor while the guest could not continue alone", () => {
     const agents = [agent("a", { isOutdated: false }), agent("b")];
     const alone = pair("db", "b c", { isWhole: false });
     expect(plan(agents, [pair("web", "b a", divided), alone])).toMatchObject({ tag: "wait" });
@@ -198,7 +198,7 @@ describe("between releases whose engines do not understand each other", () => {
     expect(plan(agents, [pair("web", "b a", { ...divided, primary: undefined })]).tag).toBe("wait");
   });
 
-  /** Each node's agent speaks one version. A guest that is whole changes sides when its agent ends; one that is alone stays. */
+  /** Each agent has one protocol version. A guest that is in sync changes sides when its agent stops; others stay. */
   function roll(from: number | undefined, to: number | undefined): readonly string[] {
     const protocols = new Map(["node-a", "node-b", "node-c"].map((node) => [node, from]));
     const guests = [

@@ -1,15 +1,16 @@
 /**
- * Which node's agent is to be replaced by one of the wanted version. A DaemonSet of its own accord looks only at its pods; what
- * matters are the guests: an agent that ends takes its engines along, so each guest with a side on the node needs a copy, and must be
- * whole again before the agent of its other node goes.
+ * Agent rollout planner: chooses the next agent to replace. A DaemonSet considers only its pods, not the guests: an
+ * agent's engines exit with it, so each guest with a side on the node needs a resync, which must finish before its
+ * other agent stops.
  *
- * Guests are protected for as long as the outdated agent runs. So it is ended only when its successor, the node's next agent, runs
- * beside it and has had time to load (agent/agent-lock.ts).
+ * Guests are protected while the outdated agent runs, so it is stopped only when its successor, the node's next agent,
+ * runs beside it and has had time to load (agent/agent-lock.ts).
  *
- * Every guest asks the quorum when an agent goes, and stands still until it answers. So the quorum and its etcd come first.
+ * When an agent stops, its guests pause until the quorum responds. So the quorum and its etcd are upgraded first.
  *
- * Engines whose protocols differ do not connect, so between a new and an outdated agent a guest cannot be whole. Waiting would
- * leave it unprotected for ever: the outdated agent is replaced next. The guest runs on meanwhile, and the new agent finds it.
+ * Engines with different protocols do not connect, so a guest cannot get in sync between a new and an outdated agent.
+ * Waiting would leave it unprotected forever, so the outdated agent is replaced next. The guest keeps running, and the
+ * new agent adopts it.
  */
 import { type PairBrief } from "../../cluster/core/objects/pair-brief.ts";
 import { elapsedSince } from "../../lib/elapsed.ts";
@@ -27,17 +28,17 @@ export type AgentPod = {
 };
 
 export type AgentRollView = {
-  /** The agents on nodes that are there. */
+  /** The agents on Ready nodes. */
   readonly agents: readonly AgentPod[];
   /** Whether the DaemonSet starts successors beside outdated agents. */
   readonly isSurging: boolean;
   readonly pairs: readonly PairBrief[];
-  /** Nodes whose guests cannot be whole now, because the node is away, cordoned or in maintenance. */
+  /** Nodes whose guests cannot get in sync, because the node is NotReady, cordoned or in maintenance. */
   readonly restingNodes: ReadonlySet<string>;
   /** Replicas of the quorum or members of its etcd are being replaced. */
   readonly isQuorumChanging: boolean;
   readonly nowMs: number;
-  /** When the roll to the version that is wanted now was first seen. */
+  /** When the rollout to the current desired version was first observed. */
   readonly beganMs: number;
   /** When an agent was replaced last in this roll; `beganMs` before the first. */
   readonly lastStepMs: number;
@@ -52,7 +53,7 @@ export type AgentRoll =
 export const AGENT_SETTLE_MS = 10_000;
 /** A successor that has run for this long has loaded its code and started its engines. */
 export const SUCCESSOR_LOAD_MS = 20_000;
-/** A successor that is on no node after this long has found no room beside the outdated agent. */
+/** A successor that is still unscheduled after this time does not fit beside the outdated agent. */
 export const SUCCESSOR_PLACING_MS = 60_000;
 /** An agent that is not ready for this long does not become ready by itself. */
 const BROKEN_AFTER_MS = 60_000;
@@ -68,7 +69,7 @@ export function planAgentRoll(view: AgentRollView): AgentRoll {
   if (broken !== undefined) {
     return replace(broken);
   }
-  // A guest between two protocols is unprotected for as long as it waits: for that one the quorum need only answer.
+  // A guest with a protocol mismatch is unprotected while it waits, so the quorum only has to be responsive.
   const isAnyDivided = view.pairs.some(({ isDivided }) => isDivided);
   if (view.isQuorumChanging && !isAnyDivided && elapsedSince(view.lastStepMs, view.nowMs) < ROLL_PATIENCE_MS) {
     return { tag: "wait", until: "the quorum and its etcd are replaced" };
@@ -92,7 +93,7 @@ function isSuccessorPrepared({ node }: AgentPod, view: AgentRollView): boolean {
   const successors = agents.filter((agent) => agent.node === node && !agent.isOutdated);
   const successor = successors.find(({ isGoing }) => !isGoing);
   if (successor === undefined) {
-    // A successor that is being deleted has found room, and the DaemonSet is about to make another.
+    // A terminating successor was schedulable, and the DaemonSet is about to create another.
     const hasNoRoom = successors.length === 0 && elapsedSince(lastStepMs, nowMs) >= SUCCESSOR_PLACING_MS;
     return !isSurging || hasNoRoom || pairs.some(({ isDivided }) => isDivided);
   }
@@ -113,8 +114,9 @@ function awaitSuccessors(
 }
 
 /**
- * Whether a guest of this node is between two protocols, and its agent can go now. A new agent on another node need not have settled
- * if it has reported every guest that the two nodes share: a guest is known to be divided only by its report.
+ * Checks whether a guest of this node has a protocol mismatch and its agent can be replaced now. A new agent on another
+ * node need not have settled if it has reported every guest that the two nodes share: only its report reveals a
+ * mismatch.
  */
 function isToEndDivision(node: string, unsettled: readonly AgentPod[], pairs: readonly PairBrief[]): boolean {
   const own = pairs.filter(({ nodes }) => nodes.includes(node));
@@ -148,13 +150,13 @@ function chooseAmong(outdated: readonly AgentPod[], view: AgentRollView): AgentR
   const ordered = sortByGuests(outdated, view);
   const coming = pairs.find(({ isWhole, nodes }) => !isWhole && !nodes.some((node) => restingNodes.has(node)));
   if (coming !== undefined && elapsedSince(lastStepMs, nowMs) < ROLL_PATIENCE_MS) {
-    return { tag: "wait", until: `${coming.guest} is whole` };
+    return { tag: "wait", until: `${coming.guest} is in sync` };
   }
   const first = ordered.find(({ node }) => findNeed(node, pairs) === undefined);
   return first === undefined ? { tag: "wait", until: findNeed(ordered[0]?.node ?? "", pairs) ?? "" } : replace(first);
 }
 
-/** What a guest needs before the agent is replaced; without it the guest would stand still or be out of reach. */
+/** Finds an unmet prerequisite for replacing the agent, without which a guest would be paused or unreachable. */
 function findNeed(node: string, pairs: readonly PairBrief[]): string | undefined {
   const needs = pairs
     .filter(({ nodes }) => nodes.includes(node))
@@ -174,5 +176,5 @@ function findNeedOf(pair: PairBrief, node: string): string | undefined {
     return lacks;
   }
   // It runs here, or nobody knows where.
-  return primary === undefined || primary === node ? "a second whole copy" : undefined;
+  return primary === undefined || primary === node ? "a second complete copy" : undefined;
 }

@@ -1,7 +1,7 @@
 /**
- * The pair of a guest that has none yet. Nodes are chosen once, so everything that has a say in it has to be known by then. What
- * can still change is where the volumes of an adopted VirtualMachine are: KubeVirt may be starting it in the same moment, on a
- * node of its own choice. So it is reserved first, and only then placed.
+ * Creation of a guest's GuestPair. Nodes are chosen once, so all placement inputs must be final. The location of an
+ * adopted VirtualMachine's volumes can still change, because KubeVirt may be starting it concurrently on any node. So
+ * the VirtualMachine is reserved first, and placed afterwards.
  */
 import {
   findStranger,
@@ -92,7 +92,7 @@ export function planUnprotectable(subject: Subject, stalled: NonNullable<Finding
   return { actions: planRelinquish(subject), findings: { stalled, liveProtection }, events: [] };
 }
 
-/** Gives back a VirtualMachine that was reserved for nothing, so that its owner can start it. */
+/** Releases an unneeded reservation of a VirtualMachine, so that its owner can start it. */
 function planRelinquish({ observed, source, identity }: Subject): readonly Action[] {
   const isChanged = source.virtualMachine?.metadata.annotations?.[ORIGINAL_ANNOTATION] !== undefined;
   return isChanged ? planReturn(observed, identity.guest) : [];
@@ -122,13 +122,13 @@ function planPair(subject: Subject, placement: Placed): PartialPlan {
   if (pair === undefined) {
     return stall(sayNoPort(subject, placement));
   }
-  // If an earlier pair was given up, the quorum may still have its record, which names another node as the owner.
+  // If an earlier pair was abandoned, the quorum may still have its record, which names another node as the owner.
   const hadPair = isReserved(subject.source) || subject.observed.previous?.liveProtection?.attempt !== undefined;
   const forgets = hadPair ? [forgetRecord(subject)] : [];
   return {
     actions: [...forgets, { tag: "applyPair", pair }],
     findings: { waitsFor: "the GuestPair" },
-    events: [{ type: "Normal", reason: "Placed", message: `the guest starts on ${first}, its standby on ${second}` }],
+    events: [{ type: "Normal", reason: "Placed", message: `the VM starts on ${first}, its standby on ${second}` }],
   };
 }
 

@@ -15,7 +15,7 @@ const choose = (...pods: (EtcdPod | undefined)[]): string | undefined =>
   );
 
 describe("members of etcd are replaced", () => {
-  test("not at all while each is as it should be", () => {
+  test("not at all while all are up to date", () => {
     expect(choose(fine, fine, fine)).toBeUndefined();
   });
 
@@ -37,7 +37,7 @@ describe("members of etcd are replaced", () => {
     expect(choose({ ...old, readySinceMs: undefined }, { ...old, readySinceMs: undefined }, fine)).toBeUndefined();
   });
 
-  test("and are said to be changing until the last one has settled; one that does not get ready is no change", () => {
+  test("and count as changing until the last one has settled; one that does not get ready is no change", () => {
     const isChanging = (...pods: readonly (EtcdPod | undefined)[]): boolean =>
       isEtcdChanging(
         pods.map((pod, index) => member(index, pod)),

@@ -1,12 +1,12 @@
 /**
- * Which member of the chart's etcd is to be replaced by one of the wanted version. Each member is a StatefulSet of its own (the
- * chart says why), so nobody but us sees to it that they go one after the other: with two of three away no guest can fail over.
+ * etcd rollout planner: chooses the next member of the chart's etcd to replace. Each member is a separate StatefulSet
+ * (see the chart), so only the operator can serialize restarts: with two of three members down, no guest can fail over.
  */
 import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type EtcdMember = {
   readonly name: string;
-  /** The StatefulSet has a new spec, and its controller has not said yet whether the pod fits it. */
+  /** The StatefulSet's controller has not observed its new spec yet. */
   readonly isPending: boolean;
   /** Undefined while there is no pod, or only one that is being deleted. */
   readonly pod: EtcdPod | undefined;
@@ -23,7 +23,7 @@ export type EtcdPod = {
 /** After a member has been ready for this long, it has caught up with what it missed while it was away. */
 export const ETCD_SETTLE_MS = 10_000;
 
-/** The pod to evict; undefined when all are as they should be, or have to settle first. */
+/** The pod to evict; undefined when all are up to date, or have to settle first. */
 export function chooseOutdatedMember(members: readonly EtcdMember[], nowMs: number): string | undefined {
   if (members.some(({ isPending, pod }) => isPending || pod === undefined)) {
     return undefined;
@@ -33,14 +33,14 @@ export function chooseOutdatedMember(members: readonly EtcdMember[], nowMs: numb
   if (unsettled === undefined) {
     return pods.find(({ isOutdated }) => isOutdated)?.name;
   }
-  // A member that cannot become ready may be mended by the new version, so it is replaced although it is not ready.
+  // A member that cannot become ready may be fixed by the new version, so it is replaced although it is not ready.
   const isBroken = others.length === 0 && unsettled.readySinceMs === undefined;
   return isBroken && unsettled.isOutdated ? unsettled.name : undefined;
 }
 
 /**
- * Whether a member has just been replaced, or another one will be: for a moment of each change nobody is granted anything. One that
- * does not become ready is no change: the other two go on.
+ * Checks whether a member was just replaced or is about to be: each replacement briefly blocks quorum requests. A
+ * member that never becomes ready does not count, because the other two keep working.
  */
 export const isEtcdChanging = (members: readonly EtcdMember[], nowMs: number): boolean =>
   members.some(({ isPending, pod }) => {

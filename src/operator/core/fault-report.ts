@@ -1,4 +1,4 @@
-/** What people are told about the faults of a guest: a condition, events, the remedy for isolation, and the answer to a request. */
+/** Fault reporting for a guest: the condition, events, the fix for isolation, and the response to a clear request. */
 import { type FaultStatus } from "../../api/fault.ts";
 import { type ComponentsReason } from "../../api/conditions.ts";
 import { type ProtectedVm } from "../../api/protected-vm.ts";
@@ -10,12 +10,12 @@ import { type Verdict } from "../../cluster/core/guest/verdicts.ts";
 /** The message of a condition is limited to this length, because it is not the place for every detail. */
 const MESSAGE_MAX = 4_096;
 
-/** An isolated component may work; a person has to say that it can be relied on. */
+/** Not based on `state`: an isolated component may work, and only needs a user to clear it. */
 const isOut = ({ repairedAt }: FaultStatus): boolean => repairedAt === undefined;
 
 const sayComponent = ({ component, node }: FaultStatus): string => `${component} of ${node}`;
 
-/** Says that a component is isolated, with the remedy. */
+/** Formats the isolation message, with the fix. */
 export function sayIsolated(record: FaultStatus, { metadata, spec }: ProtectedVm): string {
   const { name, namespace = "" } = metadata;
   const often = `failed at least ${spec.failover.isolateAfterFaults} times within an hour and is isolated`;
@@ -54,7 +54,7 @@ function listChange(known: FaultStatus | undefined, record: FaultStatus, isStill
     return known === undefined || !isOut(known) ? [{ type: "Warning", reason: "FaultDetected", message }] : [];
   }
   if (known === undefined || !isOut(known)) {
-    // The component failed and was repaired before anybody looked.
+    // The component failed and was repaired between two reconciles.
     const isMissed = listWeighty(record).some((at) => known?.incidents.includes(at) !== true);
     return isMissed
       ? [{ type: "Warning", reason: "FaultDetected", message: `${what}: ${record.message}; it works again` }]
@@ -66,8 +66,8 @@ function listChange(known: FaultStatus | undefined, record: FaultStatus, isStill
 
 function listIsolation(known: FaultStatus | undefined, record: FaultStatus): readonly PlannedEvent[] {
   const isNews = record.state === "Isolated" && known?.state !== "Isolated";
-  const use = record.component.startsWith("link/") ? "while there is another" : "for a new copy of the guest";
-  const message = `${sayComponent(record)} failed too often within an hour: it is not used ${use} until a person clears it`;
+  const use = record.component.startsWith("link/") ? "while there is another" : "for a new replica";
+  const message = `${sayComponent(record)} failed too often within an hour: it is not used ${use} until a user clears it`;
   return isNews ? [{ type: "Warning", reason: "ComponentIsolated", message }] : [];
 }
 
@@ -83,6 +83,6 @@ export function planClear({ protectedVm }: Observed, faults: readonly FaultStatu
   const event: PlannedEvent =
     meant.length === 0
       ? { type: "Warning", reason: "ClearRefused", message: `nothing called ${clear} has failed; see status.faults` }
-      : { type: "Normal", reason: "FaultsCleared", message: `used again, whatever failed before: ${meant.join(", ")}` };
+      : { type: "Normal", reason: "FaultsCleared", message: `returned to service: ${meant.join(", ")}` };
   return { actions: [{ tag: "clearRequest", annotation: requestAnnotations.clearFaults }], events: [event] };
 }

@@ -113,17 +113,17 @@ function planSide(subject: Subject, view: PairView, side: PairSide): SidePlan {
 }
 
 /**
- * A VirtualMachine that still runs as it did before it was adopted is prepared, then ended; KubeVirt starts it again for us. It may
- * also have been started since, by what KubeVirt had read of it before: nobody has been asked about that one's end yet.
- * After a migration nobody is asked: such an instance is the dead source, or a second guest on old disks.
+ * Prepares and stops a VirtualMachine that still runs as before its adoption; KubeVirt then restarts it. KubeVirt may
+ * also have started it since from a stale spec, in which case the user has not consented to stopping it yet. After a
+ * migration no consent is needed: such a VMI is the dead source, or a second guest on stale disks.
  */
 function planRestart(subject: Subject, view: PairView, stranger: Vmi): SidePlan {
   const preparation = planAdoption(subject, view);
   if (view.notes.running !== undefined) {
-    const ends = isGoing(stranger) ? [] : [deleteInstance(stranger, "the guest has migrated to its other side")];
+    const ends = isGoing(stranger) ? [] : [deleteInstance(stranger, "the VM has migrated to its other replica")];
     return {
       actions: [...preparation, ...ends],
-      waitsFor: `the end of ${stranger.metadata.name}, which the guest has left`,
+      waitsFor: `the end of ${stranger.metadata.name}, which the VM has left`,
     };
   }
   const waitsFor = `the end of ${stranger.metadata.name}, which is restarted once`;
@@ -134,7 +134,7 @@ function planRestart(subject: Subject, view: PairView, stranger: Vmi): SidePlan 
   if (hasGuest && !mayRestart(subject.observed)) {
     return { actions: [], waitsFor, trouble: sayRestart(stranger) };
   }
-  // An instance without a guest may get one at this moment. Then its version is another one, and it is not deleted.
+  // The VMI may be starting its guest right now. Its resourceVersion then changes, and the deletion fails.
   const version = hasGuest ? undefined : stranger.metadata.resourceVersion;
   return { actions: [deleteInstance(stranger, "it is restarted once, with Twinrun's hook", version)], waitsFor };
 }
@@ -202,11 +202,11 @@ function planRenewal({ wish }: Work): {
   if (wish?.tag !== "renew") {
     return { actions: [], events: [] };
   }
-  const message = `${wish.why}: it is made anew, and copied to`;
+  const message = `${wish.why}: it is recreated and resynced`;
   return { actions: [deleteInstance(wish.vmi, wish.why)], events: [{ type: "Normal", reason: "Renewing", message }] };
 }
 
-/** Removes objects of sides that the pair does not have any more. Volumes are removed last, when both sides are whole. */
+/** Removes objects of sides that the pair does not have any more. Volumes are removed last, when both sides are in sync. */
 function planLeftovers(
   { observed, source, identity }: Subject,
   view: PairView,
@@ -227,7 +227,7 @@ function planLeftovers(
     ...(reports.length === 0 ? [] : [{ tag: "forgetReports", nodes: reports } as const]),
     ...instances
       .filter(({ metadata }) => metadata.deletionTimestamp === undefined)
-      .map((vmi) => deleteInstance(vmi, "its node has no side of the guest any more")),
+      .map((vmi) => deleteInstance(vmi, "its node has no replica of the VM any more")),
     ...(isWhole ? planVolumeGarbage(observed, [...view.sides, ...successors]) : []),
   ];
 }

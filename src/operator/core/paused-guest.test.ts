@@ -19,7 +19,7 @@ test.each<{ guestState: GuestState | undefined; says: Names }>([
     says: ["node-a", "virtctl unpause vmi", "node-b"],
   },
   { guestState: "Asleep", says: ["node-a", "node-b"] },
-])("[paused-status] a guest that is as well protected as ever: $guestState", ({ guestState, says }) => {
+])("[paused-status] a guest stays protected while it is not executing: $guestState", ({ guestState, says }) => {
   const said = { primaryNode: "node-a", guestState };
   const inSync = {
     type: "InSync",

@@ -14,7 +14,7 @@ export type Findings = {
   readonly waitsFor?: string | undefined;
   /** The waiting ends after this time, even if nothing else happens. */
   readonly settlesInMs?: number | undefined;
-  /** How the guest is changing sides. */
+  /** Message about a switchover in progress. */
   readonly moving?: string | undefined;
   /** Planned work on this guest that waits for its turn. */
   readonly work?: string | undefined;
@@ -22,7 +22,7 @@ export type Findings = {
   readonly deferred?: string | undefined;
   /** What will not follow the VM at a failover, with the fix. */
   readonly warning?: string | undefined;
-  /** How the end is coming along. */
+  /** Message about the progress of the deletion. */
   readonly deleting?: string | undefined;
   /** Left out where nothing is being recovered. */
   readonly recovery?: RecoveryStatus | undefined;

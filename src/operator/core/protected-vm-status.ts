@@ -1,4 +1,4 @@
-/** The status of a ProtectedVM: all conditions, and the figures of its primary. */
+/** The status of a ProtectedVM: all conditions, and the metrics of its primary. */
 import {
   type Condition,
   GUEST_CONDITION_TYPES,
@@ -37,7 +37,7 @@ type Verdicts = {
   >;
 };
 
-/** `recovery` is undefined for a guest without a DRPolicy, which has no word about recovery points. */
+/** `recovery` is undefined for a guest without a DRPolicy, which has no recovery status. */
 export function planStatus(observed: Observed, findings: Findings, recovery?: RecoveryReport): ProtectedVmStatus {
   const { view, guest, faults } = findings;
   const hardwareFaults = listHardware(view);
@@ -98,7 +98,7 @@ function encodeHistory(
   return history.length === 0 ? {} : { history };
 }
 
-/** How a migration has ended stays in the status. The pair tells of it for the last time when its guest has arrived. */
+/** A migration's outcome stays in the status, because the pair stops reporting it once the guest has arrived. */
 function encodeLiveProtection(observed: Observed, findings: Findings): Pick<ProtectedVmStatus, "liveProtection"> {
   const arrived = findings.view && viewMigration(findings.view);
   const known = arrived === undefined ? observed.previous?.liveProtection : reportMoved(observed, arrived);
@@ -123,7 +123,7 @@ function listGuestVerdicts(view: PairView | undefined, observed: Observed): Gues
   const report = view?.primary?.report;
   const entries = GUEST_CONDITION_TYPES.map((type) => {
     const found = report?.conditions.find((condition) => condition.type === type);
-    const message = report === undefined ? "no side reports that it runs the guest" : "not reported";
+    const message = report === undefined ? "no replica reports that it runs the VM" : "not reported";
     const verdict = found ?? { status: "Unknown", reason: "NotReported", message };
     return [type, { status: verdict.status, reason: verdict.reason, message: verdict.message }];
   });
@@ -151,7 +151,7 @@ function judgePeerDisks(
     : { status: "False", reason: found.reason as typeof verdict.reason, message: `on ${peer.node}: ${found.message}` };
 }
 
-/** Links that work may still be too long. Without the figure, which moves; the SplitSitePair's status has it. */
+/** Working links may still be too slow. The message omits the fluctuating value; the SplitSitePair's status has it. */
 function judgeDistance(
   verdict: GuestVerdicts["LinksHealthy"],
   report: PairReport | undefined,
@@ -164,7 +164,7 @@ function judgeDistance(
   const { maxRoundTripMs } = sites.spec;
   const message =
     `the round trip between the sites is longer than the ${maxRoundTripMs} ms that SplitSitePair ` +
-    `${sites.metadata.name} allows: mend the link, or raise spec.maxRoundTripMs and accept the latency`;
+    `${sites.metadata.name} allows: fix the link, or raise spec.maxRoundTripMs and accept the latency`;
   const wasTooFar = findIn(previous, "LinksHealthy")?.reason === "RoundTripExceeded";
   return isTooFar(roundTripMs, maxRoundTripMs, wasTooFar)
     ? { status: "False", reason: "RoundTripExceeded", message }
@@ -248,7 +248,7 @@ function encodeFigures({ checkpoint, addedLatency, epoch }: PairReport): Protect
     epoch,
     perSecond,
     pause: { p50Ms: pause.p50Ms, p99Ms: pause.p99Ms },
-    // No packet was held back yet.
+    // No packet was buffered yet.
     addedLatency: { p50Ms: addedLatency?.p50Ms ?? 0, p99Ms: addedLatency?.p99Ms ?? 0 },
     dirtyPagesP50,
   };
@@ -311,7 +311,7 @@ function listReadyEvents(before: Condition | undefined, now: Condition | undefin
   const reason = now?.reason as ReadyReason | undefined;
   const type = reason === undefined ? undefined : READY_EVENTS[reason];
   const reasonBefore = before?.reason ?? "Creating";
-  // A guest that is being made runs alone for a moment.
+  // A guest that is being created runs alone for a moment.
   const isNews = reasonBefore !== reason && !(reasonBefore === "Creating" && reason === "Unprotected");
   return now !== undefined && type !== undefined && isNews
     ? [{ type, reason: now.reason as EventReason, message: now.message }]
@@ -351,7 +351,7 @@ function listSideEvents(
   }
   const [before, now] = [readText(previous, "primary", "node"), primary?.node];
   const hasMoved = before !== undefined && now !== undefined && before !== now;
-  return hasMoved ? [{ type: "Normal", reason: "ChangedSides", message: `the guest runs on ${now} now` }] : [];
+  return hasMoved ? [{ type: "Normal", reason: "ChangedSides", message: `the VM runs on ${now} now` }] : [];
 }
 
 function sayFailover(
@@ -360,8 +360,8 @@ function sayFailover(
   mode: ProtectedVmSpec["mode"],
 ): string {
   if (rebootsOnFailover(mode)) {
-    return `${node} boots the guest from its disks: ${cause}`;
+    return `${node} boots the VM from its disks: ${cause}`;
   }
-  const stood = durationMs === undefined ? "" : `, after the guest stood still for ${durationMs} ms`;
+  const stood = durationMs === undefined ? "" : `, after the VM was paused for ${durationMs} ms`;
   return `${node} took over${stood}: ${cause}`;
 }

@@ -1,6 +1,6 @@
 /**
- * What to do for a ProtectedVM: what is seen in, actions, status and events out. The same plan for a new guest, one that lost a
- * node and one that is about to end; an operator that starts anew in the middle of anything makes the same plan again.
+ * ProtectedVM planner: maps observed state to actions, status and events. It covers a new guest, one that lost a
+ * node and one that is being deleted; an operator that restarts at any point computes the same plan again.
  *
  *   no pair --a placement--> pair --agents ask for instances--> Creating --> Synchronising --> Protected
  *                             |                                                 ^      |
@@ -9,8 +9,8 @@
  *
  * A VirtualMachine that runs migrates into its pair first; see live-protection/core/plan/migration-plan.ts.
  *
- * A failover needs none of this: agents and quorum see to it, and here it is only reported. What the operator does is give
- * them the places to work in: two nodes, two sets of volumes, two instances, and new ones when they are gone.
+ * A failover needs none of this: agents and quorum perform it, and it is only reported here. The operator provides
+ * their resources: two nodes, two sets of volumes, two VMIs, and replacements for lost ones.
  */
 import { type ObjectMeta } from "../../api/object-meta.ts";
 import { isGoing } from "../../cluster/core/objects/cluster-objects.ts";
@@ -69,7 +69,7 @@ export function planProtectedVm(observed: Observed): Plan {
     : planMigrating(observed, migration);
 }
 
-/** Until its guest has arrived the pair says nothing of roles, terms and faults: the status is that of a guest that is being made. */
+/** During a migration the pair has no roles, terms or faults, so the status is that of a guest being created. */
 function planMigrating(observed: Observed, migration: Migration): Plan {
   const identity = identify(observed);
   const choice = findSource(observed);
@@ -126,7 +126,7 @@ function planStalled(
     : { actions: [], findings: { stalled }, events: [] };
 }
 
-/** A deletion goes by the status, so it also waits until that says how a return has ended. */
+/** Deletion depends on the status, so it also waits until the status has the outcome of a failback. */
 function isToEnd({ protectedVm, previous }: Observed, back: ReturnPlan | undefined): boolean {
   const isHeld =
     back !== undefined &&
@@ -134,7 +134,7 @@ function isToEnd({ protectedVm, previous }: Observed, back: ReturnPlan | undefin
   return protectedVm.metadata.deletionTimestamp !== undefined && !isHeld;
 }
 
-/** The vault is asked last, because it may keep the operator waiting. */
+/** Vault requests come last, because they may block. */
 function concludeWithReturn(
   observed: Observed,
   { actions, findings, events }: Pick<Plan, "actions" | "events"> & { readonly findings: Findings },
@@ -144,13 +144,13 @@ function concludeWithReturn(
     return conclude(observed, actions, findings, events);
   }
   const isHeld = observed.protectedVm.metadata.deletionTimestamp !== undefined;
-  const deleting = isHeld ? { deleting: "waiting for the vault to call the guest's return off" } : {};
+  const deleting = isHeld ? { deleting: "waiting for the vault to cancel the VM's failback" } : {};
   const all = { ...findings, ...back.findings, ...deleting };
   const plan = conclude(observed, [...actions, ...back.actions], all, [...events, ...back.events]);
   return { ...plan, recheckAfterMs: findEarlier(plan.recheckAfterMs, back.recheckAfterMs) };
 }
 
-/** The operator itself gives up the pair of a reserved VirtualMachine, which has never run; see rebound-volume.ts. */
+/** The operator itself deletes the pair of a reserved VirtualMachine, which has never run; see rebound-volume.ts. */
 function findLostPair(observed: Observed, guest: string): SourceChoice | undefined {
   const isGone = isPairLost(observed, guest) || hasJustLostPair(observed, guest);
   return isGone && !isReserved(observed) ? { tag: "stalled", ...sayPairLost(observed, guest) } : undefined;
@@ -211,11 +211,11 @@ function decideUsualRecheck(findings: Omit<Findings, "settlesInMs">): number | u
   if (isWaiting || isAway || view?.isBetween === true) {
     return RECHECK_MS;
   }
-  // If a node has no side any more, nothing else would tell that it is back.
+  // No event signals the recovery of a node that no longer hosts a side.
   return faults.some(({ repairedAt }) => repairedAt === undefined) ? STALLED_RECHECK_MS : undefined;
 }
 
-/** What keeps the guest from moving back keeps the deletion waiting. A guest that rests waits for nothing but its start. */
+/** Whatever blocks the guest's move back also blocks the deletion. A stopped guest waits only for its start. */
 function sayHandBack(
   says: string,
   view: PairView,
@@ -224,7 +224,7 @@ function sayHandBack(
   return { stalled, deleting: waitsFor === undefined || view.hasEnded ? says : `${says} (waiting for ${waitsFor})` };
 }
 
-/** `subject` is undefined when there is nothing any more that the guest could be made from. */
+/** `subject` is undefined if the guest's source no longer exists. */
 function planEnd(observed: Observed, view: PairView | undefined, subject: Subject | undefined): Plan {
   const { guest } = identify(observed);
   const step = planDeletion(observed, guest, view, subject);

@@ -68,8 +68,7 @@ function decideReady(findings: Findings, mode: ProtectedVmSpec["mode"]): Verdict
     return { status: "False", reason: "Deleting", message: deleting };
   }
   if (view?.hasEnded === true) {
-    const message =
-      "the guest shut itself down; to start it again annotate the ProtectedVM with twinrun.dev/start=true";
+    const message = "the VM shut itself down; to start it again annotate the ProtectedVM with twinrun.dev/start=true";
     return { status: "False", reason: "NotRunning", message };
   }
   return view?.primary === undefined
@@ -87,7 +86,7 @@ function decideUnready(findings: Findings): Verdict<ReadyReason> {
     return { status: "False", reason: "ChangingSides", message: `the engines are changing (${saySides(view)})` };
   }
   return view === undefined || view.isNew
-    ? { status: "False", reason: "Creating", message: sayWaiting(findings) ?? "being made" }
+    ? { status: "False", reason: "Creating", message: sayWaiting(findings) ?? "being created" }
     : { status: "False", reason: "NotRunning", message: sayNotRunning(view) };
 }
 
@@ -109,7 +108,7 @@ function decideReadyOf(view: ModeView, primary: PairSide, findings: Findings): V
   }
   if (found?.reason === "Synchronising") {
     // The message has no percentage, because an event would be sent with every change.
-    const message = `${sayWhere(primary)}; its standby receives a whole copy`;
+    const message = `${sayWhere(primary)}; its standby is receiving a full copy`;
     return { status: "False", reason: "Synchronising", message };
   }
   return decideAlone(primary, findings, found?.message);
@@ -120,37 +119,37 @@ function decideReadyInSync(view: ModeView, primary: PairSide, { warning }: Findi
     const message = `${sayWhere(primary)}; its standby has its disks and receives its memory as well`;
     return { status: "False", reason: "Synchronising", message };
   }
-  const could = rebootsOnFailover(view.mode) ? "boot it from its disks" : "go on";
+  const could = rebootsOnFailover(view.mode) ? "boot it from its disks" : "take over";
   const message = `${sayWhere(primary)}, and ${peerOf(view, primary).node} could ${could} at any moment`;
   const caveat = warning === undefined ? "" : `; but ${warning}`;
   return { status: "True", reason: "Protected", message: `${message}${sayBlankDisks(view)}${caveat}` };
 }
 
-/** Whoever only applies a ProtectedVM sees no warning of doctor's, and would find out after a takeover. */
+/** A user who only applies a ProtectedVM never sees doctor's warning, and would find out after a takeover. */
 function sayBlankDisks({ notes: { blank = [] }, sides }: PairView): string {
   const nodes = sides.filter(({ isOrigin }) => !isOrigin).map(({ node }) => node);
   return blank.length === 0
     ? ""
-    : `; but CDs and read-only disks are not copied: on ${nodes.join(" or ")} the guest reads zeros from ${blank.join(", ")}`;
+    : `; but CDs and read-only disks are not copied: on ${nodes.join(" or ")} the VM reads zeros from ${blank.join(", ")}`;
 }
 
-/** Says where the guest runs and, if it stands still, how it can go on. */
+/** Formats where the guest runs and, if it is paused, how to resume it. */
 function sayWhere({ node, vmiName, report }: PairSide): string {
   switch (report?.guestState) {
     case "Paused":
-      return `the guest is paused on ${node} (virtctl unpause vmi ${vmiName.name} -n ${vmiName.namespace})`;
+      return `the VM is paused on ${node} (virtctl unpause vmi ${vmiName.name} -n ${vmiName.namespace})`;
     case "Asleep":
-      return `the guest sleeps on ${node}, until a key or its clock wakes it`;
+      return `the VM is suspended on ${node}, until a key or its clock wakes it`;
     case undefined:
-      return `the guest runs on ${node}`;
+      return `the VM runs on ${node}`;
   }
 }
 
-/** The higher level is asked for, and output still passes as in the lower one. */
+/** FaultTolerant is requested, but output is still handled as in HighAvailability. */
 const isBeingRaised = ({ mode }: ModeView, { report }: PairSide): boolean =>
   !rebootsOnFailover(mode) && report?.outputMode === "leased";
 
-/** Whether the guest boots again after the loss of its side, or goes on with its memory. */
+/** Whether the guest boots again after the loss of its side, or resumes with its memory. */
 export const rebootsOnFailover = (mode: ProtectedVmSpec["mode"]): boolean => mode === "HighAvailability";
 
 function decideAlone(primary: PairSide, findings: Findings, found: string | undefined): Verdict<ReadyReason> {
@@ -159,34 +158,37 @@ function decideAlone(primary: PairSide, findings: Findings, found: string | unde
     return {
       status: "False",
       reason: "ChangingSides",
-      message: `the guest is on its way from ${node} to its other side`,
+      message: `the VM is moving from ${node} to its other node`,
     };
   }
   // The engine's message begins with its state, which this message already names.
   const why =
-    findings.stalled?.message ?? sayWaiting(findings) ?? found?.replace(/^this side is alone(: |$)/, "") ?? "";
+    findings.stalled?.message ??
+    sayWaiting(findings) ??
+    found?.replace(/^this (?:side|replica) is alone(: |$)/, "") ??
+    "";
   const message = `${sayWhere(primary)} alone${why === "" ? "" : `: ${why}`}`;
   return { status: "False", reason: "Unprotected", message };
 }
 
 function decideReadyCold({ notes }: PairView, { node }: PairSide, findings: Findings): Verdict<ReadyReason> {
   if (notes.inSyncTerm === undefined) {
-    return { status: "False", reason: "Creating", message: sayWaiting(findings) ?? `the guest starts on ${node}` };
+    return { status: "False", reason: "Creating", message: sayWaiting(findings) ?? `the VM starts on ${node}` };
   }
   const next =
-    findings.stalled?.reason === "VolumeLost" ? findings.stalled.message : `${node} starts it anew from its disks`;
-  const message = `no side has the guest's memory any more; ${next}`;
+    findings.stalled?.reason === "VolumeLost" ? findings.stalled.message : `${node} restarts it from its disks`;
+  const message = `no replica has the VM's memory any more; ${next}`;
   return { status: "False", reason: "NotRunning", message };
 }
 
 const sayWaiting = ({ waitsFor }: Findings): string | undefined =>
   waitsFor === undefined ? undefined : `waiting for ${waitsFor}`;
 
-const sayNotRunning = (view: PairView): string => `no side runs the guest (${saySides(view)})`;
+const sayNotRunning = (view: PairView): string => `no replica runs the VM (${saySides(view)})`;
 
 function saySides({ sides }: PairView): string {
   const says = sides.map(({ node, isSilent, report, state }) => {
-    const why = isSilent ? (state.obstacle ?? "away") : (report?.trouble ?? report?.state ?? "no report");
+    const why = isSilent ? (state.obstacle ?? "unavailable") : (report?.trouble ?? report?.state ?? "no report");
     return `${node}: ${why}`;
   });
   return says.join("; ");
@@ -198,10 +200,10 @@ export function decideReconciling(findings: Findings, ready: ReadyReason): Verdi
     return { status: "True", reason: "Deleting", message: deleting };
   }
   if (stalled !== undefined) {
-    return { status: "False", reason: "Settled", message: "a person has to act first; see condition Stalled" };
+    return { status: "False", reason: "Settled", message: "user action is required; see condition Stalled" };
   }
   if (hasLeft(findings.recovery?.return)) {
-    return { status: "False", reason: "Settled", message: "the guest is not to run here any more" };
+    return { status: "False", reason: "Settled", message: "the VM is not to run here any more" };
   }
   if (moving !== undefined) {
     return { status: "True", reason: "ChangingSides", message: moving };
@@ -212,26 +214,26 @@ export function decideReconciling(findings: Findings, ready: ReadyReason): Verdi
     : decideProgress(findings, ready);
 }
 
-const describeSettled = ({ deferred }: Findings): string => deferred ?? "the cluster is as the spec wants it";
+const describeSettled = ({ deferred }: Findings): string => deferred ?? "the cluster matches the spec";
 
 function decideProgress(findings: Findings, ready: ReadyReason): Verdict<ProtectedVmReason["Reconciling"]> {
   const waiting = sayWaiting(findings);
   if (ready === "Synchronising") {
-    return { status: "True", reason: "Synchronising", message: "the standby receives a whole copy" };
+    return { status: "True", reason: "Synchronising", message: "the standby is receiving a full copy" };
   }
   if (ready === "NotConverging") {
-    return { status: "True", reason: ready, message: "waiting for the guest to change less of its memory" };
+    return { status: "True", reason: ready, message: "waiting for the VM to change less of its memory" };
   }
   if (waiting !== undefined || ready === "Creating") {
-    return { status: "True", reason: "Creating", message: waiting ?? "being made" };
+    return { status: "True", reason: "Creating", message: waiting ?? "being created" };
   }
   return (ready === "NotRunning" || ready === "ChangingSides") && findings.view?.hasEnded === false
-    ? { status: "True", reason: "ChangingSides", message: "waiting for a side to run the guest" }
+    ? { status: "True", reason: "ChangingSides", message: "waiting for a replica to run the VM" }
     : { status: "False", reason: "Settled", message: describeSettled(findings) };
 }
 
 export function decideStalled({ stalled }: Findings): Verdict<StalledReason> {
   return stalled === undefined
-    ? { status: "False", reason: "NotStalled", message: "nothing stands in the way" }
+    ? { status: "False", reason: "NotStalled", message: "nothing is blocked" }
     : { status: "True", ...stalled };
 }

@@ -257,7 +257,7 @@ function planPairUpdate(
 /** Users delete a half-restored ProtectedVM to try again, so everything else stays unless they give it up. */
 function planAbort(observed: Observed, view: PairView | undefined): PartialPlan {
   const deleting = isDiscarded(observed)
-    ? `the restore is given up, because of the annotation ${DISCARD_DISKS_ANNOTATION}`
+    ? `the restore is abandoned, because of the annotation ${DISCARD_DISKS_ANNOTATION}`
     : "the restore is cancelled; the GuestPair and the volumes stay";
   const actions: readonly Action[] = isDiscarded(observed) ? planDiscard(observed, view) : [{ tag: "removeFinalizer" }];
   return { actions, findings: { deleting, stalled: incomplete(deleting) }, events: [] };

@@ -1,4 +1,4 @@
-/** The condition Running, which tells a VM that is down from one that was stopped, and both from one that nobody reports on. */
+/** The condition Running, which distinguishes a VM that is down, one that was stopped, and one without reports. */
 import { type ProtectedVmReason, type ReadyReason } from "../../api/conditions.ts";
 import { isCold, type PairView } from "../../cluster/core/guest/pair-view.ts";
 import { type Verdict } from "../../cluster/core/guest/verdicts.ts";

@@ -18,7 +18,7 @@ import { type Findings } from "./plan-findings.ts";
 import { mayLoseStandby } from "../../cluster/core/sides/side-instance.ts";
 import { chooseReplacementNamespace } from "../../cluster/core/sides/namespace-move.ts";
 
-/** Finds a node for the side that is on a node in maintenance, or is not where it is wanted. */
+/** Finds a node for the side that is on a node in maintenance, or violates its placement. */
 export function findSubstitute(
   subject: Subject,
   view: PairView,
@@ -51,7 +51,7 @@ function findOtherPlace(
   return lost === undefined ? undefined : findPlaceFor(subject, view, lost);
 }
 
-/** A standby on a node that ails is better than none. */
+/** A standby on a degraded node is better than none. */
 function findPlaceFor(subject: Subject, view: PairView, lost: PairSide): Replacement | undefined {
   const ailing = listAilingNodes(subject.observed, view);
   const sound = ailing.length === 0 ? undefined : findPlaceWithout(subject, view, lost, ailing);
@@ -92,7 +92,7 @@ function findPort({ settings, usedPorts }: Observed, own: number, nodes: readonl
   return isFree(own, usedPorts, nodes) ? own : findFreePort(settings.ports, usedPorts, nodes);
 }
 
-/** A side that is in sync is there, whatever its node's conditions say. */
+/** A side that is in sync is alive, whatever its node's conditions say. */
 function isGivenUp(observed: Observed, view: PairView, side: PairSide): boolean {
   const find = (name: string): ClusterNode | undefined => observed.nodes.find(({ metadata }) => metadata.name === name);
   const place = { name: side.node, node: find(side.node) };
@@ -141,10 +141,10 @@ export function findMissingNode(
   if (lost.length === 0 || lost.length < waiting.length) {
     return undefined;
   }
-  const says = lost.map(({ node, state }) => `${node}: ${state.obstacle ?? "away"}`).join("; ");
+  const says = lost.map(({ node, state }) => `${node}: ${state.obstacle ?? "unavailable"}`).join("; ");
   // No side is replaced while the guest waits to move back.
   const isFixed = rule.tag === "nodes" || isGoing(observed.protectedVm);
-  const remedy = isFixed ? "bring it back" : "bring it back, or let another node have the labels";
-  const message = `away for more than ${LOSS_GRACE_MS / 1000} s: ${says}; ${remedy}`;
+  const remedy = isFixed ? "bring it back" : "bring it back, or add the labels to another node";
+  const message = `unavailable for more than ${LOSS_GRACE_MS / 1000} s: ${says}; ${remedy}`;
   return { reason: "NodesMissing", message };
 }

@@ -69,7 +69,7 @@ test("a site whose only node has no agent is not", () => {
   ]);
 });
 
-test("a node with the labels of both sites belongs to neither, and a person is asked", () => {
+test("a node with the labels of both sites belongs to neither, and the resource is Stalled", () => {
   const labels = { site: "north", hall: "south" };
   const spec = {
     sites: [
@@ -86,7 +86,7 @@ test("a node with the labels of both sites belongs to neither, and a person is a
   );
 });
 
-test("the longest way counts, of each guest the best link that works", () => {
+test("the round trip is the maximum over each guest's best working link", () => {
   const pairs = [
     buildPair({ alive: true, rttMs: 9 }, { alive: true, rttMs: 2 }),
     buildPair({ alive: false, rttMs: 1 }, { alive: true, rttMs: 4.26 }),
@@ -99,7 +99,7 @@ test("the longest way counts, of each guest the best link that works", () => {
   );
 });
 
-test("a bound that was passed holds again only well below it", () => {
+test("an exceeded bound is met again only well below it", () => {
   const judge = (rttMs: number, previous?: ObservedSites["previous"]): ObservedSites["previous"] =>
     planSplitSiteStatus(observe({ previous, pairs: [buildPair({ alive: true, rttMs })] }));
   const statusOf = (status: ObservedSites["previous"]): string | undefined =>
@@ -113,7 +113,7 @@ test("a bound that was passed holds again only well below it", () => {
   ]);
 });
 
-describe("what is seen of links and quorums", () => {
+describe("link and quorum status", () => {
   type Sight = { readonly preferred: boolean; readonly inForce?: "preferred" | "alternate" };
   const build = (north: Sight, south: Sight): GuestPair => {
     const sides = [north, south].map(({ preferred, inForce = "preferred" }, index) => {
@@ -131,7 +131,7 @@ describe("what is seen of links and quorums", () => {
     return parseGuestPair(buildGuestPair({}, { sides }), "pair");
   };
 
-  test("each site has its own sight, and the primaries' links are counted", () => {
+  test("each site has its own view, and the primaries' links are counted", () => {
     const status = planSplitSiteStatus(observe({ pairs: [build({ preferred: true }, { preferred: false })] }));
     expect(status.sites?.map(({ name, quorums }) => [name, quorums])).toEqual([
       [
@@ -179,7 +179,7 @@ describe("what is seen of links and quorums", () => {
     expect(conditions).toEqual(expect.arrayContaining([says, "LinksHealthy False LinkDown"]));
   });
 
-  test("a node that is away says nothing", () => {
+  test("reports of an unavailable node are ignored", () => {
     const pairs = [build({ preferred: true }, { preferred: false })];
     const gone = {
       ...buildNode("node-b", { site: "south" }),

@@ -1,6 +1,6 @@
 /**
- * What a SplitSitePair's status says: whether both sites could have a side of a guest, how far apart they are, and how links and
- * quorums look from each. All of it is what agents and engines of its guests report; nothing is measured for it alone.
+ * Status of a SplitSitePair: the eligible nodes of each site, the round trip between the sites, and the state of links
+ * and quorums. It is aggregated from the reports of its guests' agents and engines; nothing is measured separately.
  */
 import { type SplitSitePairConditionType, type SplitSitePairReason } from "../../api/conditions.ts";
 import { type GuestPair } from "../../api/guest-pair.ts";
@@ -35,7 +35,7 @@ export function planSplitSiteStatus(observed: ObservedSites): SplitSitePairStatu
   const wasBeyond = isBeyond(previous?.conditions, "RoundTripWithinBound");
   const verdicts: Verdicts = {
     Ready: judgeFitness(sites),
-    Reconciling: { status: "False", reason: "Settled", message: "there is nothing to be made" },
+    Reconciling: { status: "False", reason: "Settled", message: "there is nothing to reconcile" },
     Stalled: judgeOverlap(observed),
     RoundTripWithinBound: judgeRoundTrip(roundTripMs, splitSitePair.spec.maxRoundTripMs, wasBeyond),
     QuorumReachable: judgeQuorums(sites),
@@ -75,10 +75,10 @@ export function findRoundTrip(report: PairReport | undefined): number | undefine
   return known.length === 0 ? undefined : Math.min(...known);
 }
 
-/** A bound that was exceeded counts as kept again only below this part of it, so that small variations are no news. */
+/** An exceeded bound counts as met again only below this fraction of it, to avoid flapping. */
 const BACK_WITHIN = 0.9;
 
-/** Whether a round trip is too long, given whether it was said to be before. */
+/** Checks the round trip against its bound, with hysteresis. */
 export const isTooFar = (roundTripMs: number, maxMs: number, wasTooFar: boolean): boolean =>
   roundTripMs > (wasTooFar ? BACK_WITHIN * maxMs : maxMs);
 
@@ -168,7 +168,7 @@ const encodeLongest = (trips: readonly NonNullable<SiteLink["roundTrip"]>[]): No
 function judgeQuorums(sites: readonly SiteStatus[]): Verdicts["QuorumReachable"] {
   const seen = sites.flatMap(({ name, quorums = [] }) => quorums.map((quorum) => ({ name, ...quorum })));
   if (seen.length === 0) {
-    return { status: "Unknown", reason: "NotReported", message: "no guest of these sites says" };
+    return { status: "Unknown", reason: "NotReported", message: "no VM of these sites has reported" };
   }
   const missed = seen.filter(({ reachable }) => !reachable);
   const says = missed.map(({ name, seat }) => `the ${seat} one from ${name}`).join(", ");
@@ -177,36 +177,35 @@ function judgeQuorums(sites: readonly SiteStatus[]): Verdicts["QuorumReachable"]
       missed.length === 0 ? "every quorum is reached from both sites" : `not needed and not reached: ${says}`;
     return { status: "True", reason: "Reachable", message };
   }
-  const remedy = "healthy pairs go on, but no failover is possible; mend the way there, or the quorum computer";
+  const remedy =
+    "healthy VMs keep running, but no failover is possible; fix the quorum server or the network path to it";
   return { status: "False", reason: "Unreachable", message: `not reached: ${says}; ${remedy}` };
 }
 
 function judgeLinks(links: readonly SiteLink[]): Verdicts["LinksHealthy"] {
   if (links.length === 0) {
-    return { status: "Unknown", reason: "NotReported", message: "no guest of these sites runs with a link yet" };
+    return { status: "Unknown", reason: "NotReported", message: "no VM of these sites runs with a link yet" };
   }
   const down = links.filter(({ aliveCount, guestsCount }) => aliveCount < guestsCount);
   const says = down.map(
-    ({ name, aliveCount, guestsCount }) => `${name}: ${guestsCount - aliveCount} of ${guestsCount} guests`,
+    ({ name, aliveCount, guestsCount }) => `${name}: ${guestsCount - aliveCount} of ${guestsCount} VMs`,
   );
   return down.length === 0
-    ? { status: "True", reason: "Healthy", message: "every link works for every guest" }
+    ? { status: "True", reason: "Healthy", message: "every link works for every VM" }
     : {
         status: "False",
         reason: "LinkDown",
-        message: `down for ${says.join("; ")}: mend it; its peers carry the data meanwhile`,
+        message: `down for ${says.join("; ")}: fix it; the other links carry the data meanwhile`,
       };
 }
 
 function judgeFitness(sites: readonly SiteStatus[]): Verdicts["Ready"] {
   const lacking = sites.filter(({ fitNodesCount }) => fitNodesCount === 0);
   if (lacking.length === 0) {
-    return { status: "True", reason: "SitesFit", message: "each site has a node that could have a side of a guest" };
+    return { status: "True", reason: "SitesFit", message: "each site has a node that could host a replica of a VM" };
   }
   const says = lacking.map(({ name, nodesCount }) =>
-    nodesCount === 0
-      ? `${name}: no node has its labels`
-      : `${name}: none of its ${nodesCount} nodes is ready for guests`,
+    nodesCount === 0 ? `${name}: no node has its labels` : `${name}: none of its ${nodesCount} nodes is ready for VMs`,
   );
   return { status: "False", reason: "NodesMissing", message: `${says.join("; ")}; kubectl twinrun doctor says why` };
 }
@@ -217,10 +216,10 @@ function judgeOverlap({ splitSitePair, nodes }: ObservedSites): Verdicts["Stalle
     (node) => hasLabels(node, one?.nodeSelector ?? {}) && hasLabels(node, other?.nodeSelector ?? {}),
   );
   if (both.length === 0) {
-    return { status: "False", reason: "NotStalled", message: "nothing stands in the way" };
+    return { status: "False", reason: "NotStalled", message: "nothing is blocked" };
   }
   const names = both.map(({ metadata }) => metadata.name).join(", ");
-  const message = `${names}: with the labels of both sites a node belongs to neither; take those of one site away`;
+  const message = `${names}: with the labels of both sites a node belongs to neither; remove those of one site`;
   return { status: "True", reason: "SitesOverlap", message };
 }
 
@@ -230,16 +229,16 @@ function judgeRoundTrip(
   wasTooFar: boolean,
 ): Verdicts["RoundTripWithinBound"] {
   if (roundTripMs === undefined) {
-    const message = "it is measured between nodes that have a guest's two sides, and there is none yet";
+    const message = "it is measured between nodes that have a VM's two replicas, and there is none yet";
     return { status: "Unknown", reason: "NotMeasured", message };
   }
-  // The message has no measured figure, because it changes all the time; roundTripMs has it.
+  // The message has no measured value, because it changes all the time; roundTripMs has it.
   const bound = `${maxMs} ms`;
   return !isTooFar(roundTripMs, maxMs, wasTooFar)
-    ? { status: "True", reason: "WithinBound", message: `no guest's best link takes longer than ${bound}` }
+    ? { status: "True", reason: "WithinBound", message: `no VM's best link takes longer than ${bound}` }
     : {
         status: "False",
         reason: "BoundExceeded",
-        message: `a guest's best link takes longer than ${bound}; no further one is placed: mend it, or raise maxRoundTripMs and accept the latency`,
+        message: `a VM's best link takes longer than ${bound}; no further one is placed: fix it, or raise maxRoundTripMs and accept the latency`,
       };
 }

@@ -28,7 +28,7 @@ const at = (nowMs: number, rest: Partial<TurnContext> = {}): TurnContext => ({
 
 const whole = { primary: "node-a", standby: "node-b", ready: true };
 
-test("a turn begins when another node runs the guest, and when its standby comes, goes or becomes whole", () => {
+test("an entry is added when the primary changes, and when the standby appears, disappears or gets in sync", () => {
   const first = recordTurn(undefined, statusOf({}), at(0));
   expect(first).toEqual([]);
   const running = recordTurn(first, statusOf({ primary: "node-a" }), at(1_000));
@@ -42,7 +42,7 @@ test("a turn begins when another node runs the guest, and when its standby comes
   ]);
 });
 
-test("a change for the maintenance of the node that was left names who began that", () => {
+test("a switchover for node maintenance names the user who started the maintenance", () => {
   const mark = JSON.stringify({ by: "alice", since: "1970-01-01T00:00:00Z", reason: "kernel" });
   const annotations = { [MAINTENANCE_ANNOTATION]: mark };
   const nodes = [{ metadata: { name: "node-a", annotations } }] as unknown as readonly ClusterNode[];

@@ -1,6 +1,6 @@
 /**
- * Who ran a guest when: one line for each time that its primary, its standby or its readiness became another. Events say the same,
- * but the API server forgets them after an hour.
+ * Role history of a guest: one entry for each change of primary, standby or readiness. Events have the same
+ * information, but expire after an hour.
  */
 import { isTrue } from "../../api/conditions.ts";
 import { HISTORY_LENGTH_MAX, type ProtectedVmStatus } from "../../api/protected-vm.ts";
@@ -23,7 +23,7 @@ export type TurnContext = {
 
 const SAYS_LENGTH_MAX = 256;
 
-/** The latest turn first. A guest that has never run has none. */
+/** The latest entry first. A guest that has never run has none. */
 export function recordTurn(previous: History = [], status: ProtectedVmStatus, context: TurnContext): History {
   const [last] = previous;
   const roles = readRoles(status);
@@ -68,4 +68,4 @@ function findWhoAsked(left: string | undefined, { view, nodes }: TurnContext): s
   return maintenance === undefined || maintenance.by === "" ? undefined : maintenance.by;
 }
 
-const cut = (text: string): string => (text === "" ? "no word about it" : text.slice(0, SAYS_LENGTH_MAX));
+const cut = (text: string): string => (text === "" ? "no details" : text.slice(0, SAYS_LENGTH_MAX));

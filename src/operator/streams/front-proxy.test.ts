@@ -10,7 +10,7 @@ const data = {
 };
 const frontProxy = parseFrontProxy(data);
 
-test("the user is who the headers name, with all his groups and what his authenticator added", () => {
+test("the user, groups and extra fields come from the headers", () => {
   const headers = {
     "x-remote-user": ["alice"],
     "x-remote-group": ["shop", "system:authenticated"],
@@ -26,7 +26,7 @@ test("the user is who the headers name, with all his groups and what his authent
   expect(readApiUser({ "x-remote-group": ["system:masters"] }, frontProxy)).toBeUndefined();
 });
 
-test("another certificate of the same authority is no API server", () => {
+test("another certificate of the same CA is not accepted as an API server", () => {
   const subject = (name: string) => ({ subject: { CN: name } }) as Parameters<typeof isFrontProxy>[0];
   expect(isFrontProxy(subject("front-proxy-client"), frontProxy)).toBe(true);
   expect(isFrontProxy(subject("somebody"), frontProxy)).toBe(false);
@@ -34,7 +34,7 @@ test("another certificate of the same authority is no API server", () => {
   expect(isFrontProxy({}, parseFrontProxy({ ...data, "requestheader-allowed-names": "[]" }))).toBe(true);
 });
 
-test("a cluster whose API server names nobody is told what to set", () => {
+test("without a front proxy, the error names the flags to set", () => {
   expect(() => parseFrontProxy({})).toThrow(FrontProxyMissing);
   expect(() => parseFrontProxy({ ...data, "requestheader-username-headers": "not JSON" })).toThrow(
     /--requestheader-username-headers/,

@@ -1,6 +1,6 @@
 /**
- * Who asks: the API server passes requests on to an aggregated API with a certificate of its own, and names the user in headers. The
- * authority of that certificate and the names of the headers are in a ConfigMap that every cluster has.
+ * Front proxy authentication: the API server proxies requests with its own certificate, and names the user in headers. The
+ * CA of that certificate and the names of the headers are in a ConfigMap that every cluster has.
  *
  * Headers count only from a connection with that certificate; the server refuses every other connection before it reads a request.
  */
@@ -28,7 +28,7 @@ export type ApiUser = {
   readonly extra: Readonly<Record<string, readonly string[]>>;
 };
 
-/** The cluster's API server has no front proxy, so nobody could say who asks. */
+/** The cluster's API server has no front proxy, so users cannot be identified. */
 export class FrontProxyMissing extends Failure<{ readonly code: "FrontProxyMissing" }> {}
 
 const NAMESPACE = "kube-system";
@@ -46,7 +46,7 @@ export function parseFrontProxy(data: Readonly<Record<string, string>>): FrontPr
   if (caPem === "" || userHeaders.length === 0) {
     throw new FrontProxyMissing(
       { code: "FrontProxyMissing" },
-      `ConfigMap ${NAMESPACE}/${NAME} names no authority and header for requests that the API server passes on: start the API ` +
+      `ConfigMap ${NAMESPACE}/${NAME} names no CA and header for requests that the API server passes on: start the API ` +
         "server with --requestheader-client-ca-file and --requestheader-username-headers",
     );
   }
@@ -60,7 +60,7 @@ export function parseFrontProxy(data: Readonly<Record<string, string>>): FrontPr
   };
 }
 
-/** Whether the certificate, which the authority has issued, is that of an API server. */
+/** Whether the certificate, which the CA has issued, is that of an API server. */
 export function isFrontProxy({ subject }: Partial<PeerCertificate>, { allowedNames }: FrontProxy): boolean {
   const name: unknown = subject?.CN;
   return allowedNames.length === 0 || (typeof name === "string" && allowedNames.includes(name));

@@ -1,4 +1,4 @@
-/** Which side runs a guest now, from the operator's copies of the cluster, which every replica keeps. */
+/** Lookup of a guest's current primary in the informer caches, which every operator replica maintains. */
 import { type GuestPair } from "../../api/guest-pair.ts";
 import { summarizePair } from "../../cluster/core/objects/pair-brief.ts";
 import { type StreamSide } from "./core/stream-course.ts";
@@ -38,7 +38,7 @@ export class GuestSides {
     return pair === undefined || side === undefined ? { tag: "nowhere" } : { tag: "runs", pair, side };
   }
 
-  /** Calls when {@link GuestSides.find} may have another answer for this guest. Returns the way to end it. */
+  /** Calls back when the result of {@link GuestSides.find} may have changed. Returns an unsubscribe function. */
   onChange({ metadata: { name } }: Pick<GuestPair, "metadata">, look: () => void): () => void {
     const key = keyOf({ namespace: this.#namespace, name });
     const forgetPairs = this.#caches.pairs.onChange((change) => {

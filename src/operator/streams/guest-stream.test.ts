@@ -99,7 +99,7 @@ describe("a serial console that takes a second to open", () => {
   });
 });
 
-describe("a screen", () => {
+describe("a VNC console", () => {
   /** Each request takes the next of `responses`, which is a delay in ms or a refusal. The last one repeats. */
   async function open(...responses: readonly (number | "inUse")[]): Promise<{ result: string; waitedMs: number }> {
     let [count, waitedMs] = [0, 0];

@@ -1,6 +1,6 @@
 /**
- * One open stream: a client's WebSocket, joined to that of the side which runs the guest. What happens when that is another side, or
- * when something breaks off, is decided by src/operator/streams/core/stream-course.ts and carried out here.
+ * Console stream proxy: connects a client's WebSocket to that of the guest's primary. It runs the effects of
+ * src/operator/streams/core/stream-course.ts when the primary changes or a connection drops.
  */
 import { type RawData, type WebSocket } from "ws";
 import { STREAM_CLOSES, type StreamClose, type StreamKind } from "../../api/guest-streams.ts";
@@ -26,7 +26,7 @@ export type GuestStreamParts = {
   readonly openSide: (side: StreamSide, signal: AbortSignal) => Promise<WebSocket>;
   /** The side that runs the guest now; undefined while none does. */
   readonly findSide: () => StreamSide | undefined;
-  /** Calls when {@link findSide} may have another answer. Returns the way to end it. */
+  /** Calls back when the result of {@link findSide} may have changed. Returns an unsubscribe function. */
   readonly onSideChange: (look: () => void) => () => void;
   readonly renewClaim: () => Promise<ClaimAnswer>;
   readonly releaseClaim: () => Promise<void>;
@@ -36,9 +36,9 @@ export type GuestStreamParts = {
 
 const CLAIM_EVERY_MS = 10_000;
 const RIGHT_EVERY_MS = 60_000;
-/** What is typed while a serial line changes sides is kept up to this size. */
+/** Limit for input that is buffered while a serial console changes sides. */
 const TYPED_BYTES_MAX = 64 * 1024;
-/** How long a client may take to answer that the stream ends. */
+/** Timeout for the client's close handshake. */
 const GOODBYE_MS = 3_000;
 
 export class GuestStream {
@@ -56,7 +56,7 @@ export class GuestStream {
   #isOver = false;
   #renewing: Promise<void> = Promise.resolve();
   #leaving: Promise<void> | undefined;
-  /** Resolves when the client is gone and the claim is given back. */
+  /** Resolves when the client is gone and the claim is released. */
   readonly ended: Promise<void>;
   #tellEnded: () => void = () => undefined;
 
@@ -143,7 +143,7 @@ export class GuestStream {
       this.#attach(socket);
       this.#take({ tag: "opened" });
     } catch (error) {
-      this.#parts.log.debug({ error, node: side.node }, "the stream of the side is not open yet");
+      this.#parts.log.debug({ error, node: side.node }, "the stream of the replica is not open yet");
       if (!signal.aborted) {
         this.#take({ tag: "refused" });
       }
@@ -184,7 +184,7 @@ export class GuestStream {
     side?.terminate();
   }
 
-  /** Text is for people, and no client has anything to tell us. */
+  /** Ignores text messages, which only the server sends. */
   #type(data: RawData, isBinary: boolean): void {
     if (!isBinary) {
       return;
@@ -224,7 +224,7 @@ export class GuestStream {
     }
   }
 
-  /** The claim is given back first, so that a client that connects again finds the stream free. */
+  /** The claim is released first, so that a client that connects again finds the stream free. */
   async #close(why: StreamClose, says: string): Promise<void> {
     const { client, log } = this.#parts;
     log.info({ why, says }, "a stream is closed");
@@ -249,7 +249,7 @@ export class GuestStream {
     this.#detach();
     await this.#renewing;
     await this.#parts.releaseClaim().catch((error: unknown) => {
-      this.#parts.log.warn({ error }, "a stream is not given back; it is free again in half a minute");
+      this.#parts.log.warn({ error }, "cannot release a stream's Lease; it expires in 30 s");
     });
   }
 }

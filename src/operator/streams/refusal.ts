@@ -1,4 +1,4 @@
-/** Answers of an aggregated API that are no streams, in the form of the API server. */
+/** Error responses of the aggregated API, as Kubernetes Status objects. */
 import { type ServerResponse } from "node:http";
 import { type Duplex } from "node:stream";
 
@@ -12,7 +12,7 @@ const REFUSAL_STATUSES = {
   ServiceUnavailable: 503,
 } as const;
 
-/** Why a request is refused, with a sentence for the person that names the remedy. */
+/** The reason for a refusal, with a message that names the fix. */
 export type StreamRefusal = {
   readonly reason: keyof typeof REFUSAL_STATUSES;
   readonly message: string;

@@ -1,4 +1,4 @@
-/** The stream of one side, from KubeVirt: with the operator's own right to it, and no other right to an instance's console. */
+/** Client for KubeVirt's console subresources of one side's VMI. It uses the operator's own permissions. */
 import { type WebSocket } from "ws";
 import { type StreamKind } from "../../api/guest-streams.ts";
 import { type StreamSide } from "./core/stream-course.ts";
@@ -8,7 +8,7 @@ import { kindOf } from "../../platform/kube/kube-object.ts";
 import { sleep } from "../../platform/telemetry/sleep.ts";
 
 export type SideStreamOptions = {
-  /** Whether a user who opened the screen without Twinrun keeps it. A serial line always goes to the latest user. */
+  /** True to preserve a VNC session that was opened without Twinrun. A serial console always goes to the latest user. */
   readonly preservesSession: boolean;
   readonly signal: AbortSignal;
 };
@@ -20,7 +20,7 @@ const PROTOCOL = "plain.kubevirt.io";
  * The last is for a KubeVirt that is only slow. Together they fit into the console's longest attempt.
  */
 const TIMEOUTS_MS = [1_500, 1_500, 1_500, 10_000];
-/** KubeVirt counts a screen as in use for a moment after it was closed. */
+/** KubeVirt counts a VNC console as in use for a moment after it was closed. */
 const IN_USE_ATTEMPTS = 5;
 const IN_USE_RETRY_MS = 400;
 const instances = { ...kindOf("kubevirt.io/v1", "VirtualMachineInstance"), apiVersion: "subresources.kubevirt.io/v1" };
@@ -52,7 +52,7 @@ export async function openSideStream(
       }
     }
   }
-  // After a timeout it may be the abandoned attempt that holds the screen, and not another user.
+  // After a timeout it may be the abandoned attempt that holds the VNC console, and not another user.
   throw timeouts.at(-1) ?? refusals.at(-1);
 }
 

@@ -1,6 +1,6 @@
 /**
- * Opens streams for users: checks the user's right, that the guest runs and that the stream is free; opens the side's stream, and
- * only then the client's WebSocket, so that every refusal is an answer that HTTP has a status for.
+ * Console stream API. It checks that the user is authorized, the guest runs and the stream is free. The side's stream
+ * is opened before the client's WebSocket, so that every refusal can be an HTTP status.
  */
 import { randomUUID } from "node:crypto";
 import { type WebSocket } from "ws";
@@ -63,13 +63,13 @@ export class StreamApi {
       return refuse({ reason: "NotFound", message: `there is no ProtectedVM ${name} in namespace ${namespace}` });
     }
     if (found.tag === "nowhere") {
-      return refuse(later(`no side runs ${name} now; kubectl twinrun status ${name} says why`));
+      return refuse(later(`no replica runs ${name} now; kubectl twinrun status ${name} says why`));
     }
     const seat = this.#seat(user.name);
     if (seat === undefined) {
       return refuse({
         reason: "TooManyRequests",
-        message: `${user.name} or this replica of the operator has too many open screens and serial lines: close some`,
+        message: `${user.name} or this replica of the operator has too many open VNC and serial consoles: close some`,
         retryAfterSeconds: RETRY_SECONDS,
       });
     }

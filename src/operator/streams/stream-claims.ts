@@ -1,9 +1,9 @@
 /**
- * Who has the screen or the serial line of a guest: one Lease for each open stream, because users reach any replica of the operator.
+ * Exclusive access to a guest's VNC or serial console: one Lease per open stream, because users reach any operator replica.
  *
- * KubeVirt would let the latest user throw out the others. Here that takes an explicit request, and the user who is
- * thrown out learns by whom. A claim that is not renewed, since its replica died, counts for half a minute. Replicas compare their
- * wall clocks for that: if these differ more, a user is refused for longer, or throws out another one unasked, and nothing worse.
+ * KubeVirt lets the latest user disconnect the others. Here that takes an explicit request, and the disconnected user
+ * learns by whom. The claim of a dead replica expires after 30 s by the replicas' wall clocks. With more clock skew
+ * than that, the worst case is that a user is refused for longer, or disconnects another unintentionally.
  */
 import { type GuestPair } from "../../api/guest-pair.ts";
 import { type StreamKind } from "../../api/guest-streams.ts";
@@ -20,7 +20,7 @@ export type StreamClaim = {
   readonly kind: StreamKind;
   readonly pair: Pick<GuestPair, "metadata">;
   readonly user: string;
-  /** Tells the connections of one window from all others. */
+  /** Identifies the connections of one window. */
   readonly session: string;
 };
 
@@ -52,12 +52,12 @@ export class StreamClaims {
     return this.#write(claim, (lease) => takesOver || this.#isFree(lease, claim));
   }
 
-  /** Keeps the claim; tells when somebody has taken it. Every ten seconds is often enough. */
+  /** Renews the claim, or reports who has taken it. Every ten seconds is often enough. */
   async renew(claim: StreamClaim): Promise<ClaimAnswer> {
     return this.#write(claim, (lease) => lease?.spec?.holderIdentity === claim.session || this.#isFree(lease, claim));
   }
 
-  /** Gives the stream back, unless somebody has taken it. */
+  /** Releases the stream, unless somebody has taken it. */
   async release(claim: StreamClaim): Promise<void> {
     const lease = await this.#read(claim);
     if (lease?.spec?.holderIdentity !== claim.session) {
@@ -88,7 +88,7 @@ export class StreamClaims {
         await (lease === undefined ? this.#cluster.create(next) : this.#cluster.replace(next));
         return { tag: "ours", hadSession: lease !== undefined };
       } catch (error) {
-        // Somebody else has written it in the same moment: look again.
+        // Retry after a concurrent write.
         if (!hasKubeCode(error, "Conflict", "AlreadyExists", "NotFound") || attempt === ATTEMPTS_MAX) {
           throw error;
         }
@@ -108,7 +108,7 @@ export class StreamClaims {
         namespace: this.#namespace,
         resourceVersion: before?.metadata.resourceVersion,
         annotations: { [USER_ANNOTATION]: user },
-        // What a replica leaves behind that dies goes with the guest.
+        // A Lease left by a dead replica is garbage-collected with the GuestPair.
         ownerReferences: [{ apiVersion: "twinrun.dev/v1alpha1", kind: "GuestPair", name, uid }],
       },
       spec: {

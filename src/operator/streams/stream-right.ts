@@ -1,4 +1,4 @@
-/** Whether a user may open the screen or the serial line of a guest: RBAC on the ProtectedVM's subresource alone says so. */
+/** Authorization for a guest's VNC or serial console, by RBAC on the ProtectedVM's subresource alone. */
 import { STREAM_GROUP, STREAM_VERSION, type GuestStreamRequest } from "../../api/guest-streams.ts";
 import { type Cluster } from "../../platform/kube/cluster.ts";
 import { type KubeObject } from "../../platform/kube/kube-object.ts";
@@ -6,7 +6,7 @@ import { type ApiUser } from "./front-proxy.ts";
 
 type Review = KubeObject & { readonly spec: object; readonly status?: { readonly allowed?: boolean } };
 
-/** A review is answered and not stored: the server wants it without a name. */
+/** A review is not stored, and the server requires an empty name. */
 const NAMELESS = { name: "", generateName: "" };
 
 export async function mayOpen(

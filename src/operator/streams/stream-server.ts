@@ -1,6 +1,6 @@
 /**
  * The aggregated API `subresources.twinrun.dev` over HTTPS: API servers connect with the certificate of their front proxy, and nobody
- * else is let in. src/api/guest-streams.ts says what is asked for and how.
+ * else is let in. src/api/guest-streams.ts specifies the protocol.
  */
 import { type IncomingMessage, type ServerResponse } from "node:http";
 import { createServer, type Server } from "node:https";
@@ -21,7 +21,7 @@ import { type ApiUser, type FrontProxy, isFrontProxy, readApiUser } from "./fron
 import { type StreamRefusal, refuseRequest, refuseUpgrade } from "./refusal.ts";
 import { type StreamApi } from "./stream-api.ts";
 
-/** The server's certificate and key in PEM. The certificate is signed by the authority that the APIService names. */
+/** The server's certificate and key in PEM. The certificate is signed by the CA that the APIService names. */
 export type StreamCertificate = { readonly cert: string | Buffer; readonly key: string | Buffer };
 
 const TIMEOUT_MS = 15_000;
@@ -67,7 +67,7 @@ export class StreamServer {
       this.#server.listen({ host, port }, resolve);
     });
     this.#server.on("error", (error: Error) => {
-      this.#log.error({ error }, "the server of screens and serial lines failed");
+      this.#log.error({ error }, "the console stream server failed");
     });
     return (this.#server.address() as AddressInfo).port;
   }
@@ -78,7 +78,7 @@ export class StreamServer {
     this.#server.setSecureContext({ ...certificate, ca: frontProxy.caPem });
   }
 
-  /** Open streams are told to come again, to another replica. */
+  /** Clients of open streams are instructed to reconnect to another replica. */
   async close(): Promise<void> {
     const closing = new Promise((resolve) => this.#server.close(resolve));
     await this.#api.close();
@@ -121,7 +121,7 @@ export class StreamServer {
       });
       const [client] = clients;
       if (client === undefined) {
-        await opening.leave(); // The request was no right WebSocket, and was told so.
+        await opening.leave(); // The handshake was invalid and has been rejected.
       } else {
         opening.join(client);
       }
@@ -150,7 +150,7 @@ export class StreamServer {
     }
     const user = readApiUser(headersDistinct, this.#frontProxy);
     return user === undefined
-      ? { tag: "refused", refusal: { reason: "Unauthorized", message: "the API server does not say who asks" } }
+      ? { tag: "refused", refusal: { reason: "Unauthorized", message: "the API server did not identify the user" } }
       : { tag: "asks", user, request: parsed.request };
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Serves screens and serial lines on every replica of the operator, whoever leads, with certificates that are kept current: its own,
- * which the leading replica renews, and the authority of the API servers, which the cluster's administrator may replace.
+ * Console stream service. It runs on every operator replica, and reloads its own certificate, which the leader renews,
+ * and the front proxy CA, which the cluster's administrator may replace.
  */
 import { type Cluster } from "../../platform/kube/cluster.ts";
 import { messageOf } from "../../lib/failure.ts";
@@ -34,7 +34,7 @@ export class StreamService {
     this.#options = options;
   }
 
-  /** Serves until `stop`. What stands in the way is tried again, and said once. */
+  /** Serves until `stop`. Errors are retried, and logged once. */
   async run(address: Address, stop: AbortSignal): Promise<void> {
     while (!stop.aborted) {
       try {
@@ -53,7 +53,7 @@ export class StreamService {
     const api = new StreamApi({ cluster, sides, claims: new StreamClaims(cluster, namespace), log });
     const server = new StreamServer(api, certificateOf(credentials), frontProxy, log);
     const port = await server.listen(address);
-    log.info({ port }, "screens and serial lines are served");
+    log.info({ port }, "serving VNC and serial consoles");
     const forget = credentials.onReloaded(() => {
       server.renew(certificateOf(credentials), frontProxy);
     });
@@ -80,7 +80,7 @@ export class StreamService {
     const says = messageOf(error);
     if (!stop.aborted && says !== this.#told) {
       this.#told = says;
-      this.#options.log.error({ error }, "screens and serial lines of guests are not served as they should be");
+      this.#options.log.error({ error }, "the VNC and serial console service has an error");
     }
   }
 }

@@ -39,17 +39,17 @@ const woke: StreamEvent = { tag: "woke" };
 const opened: StreamEvent = { tag: "opened" };
 const refused: StreamEvent = { tag: "refused" };
 
-test("a serial line is joined to the other side, whether its end is noticed first or the takeover", () => {
+test("a serial console follows to the other side, whether the disconnect or the takeover is seen first", () => {
   expect(follow("serial", runsOn(a), runsOn(b), opened)).toEqual(["open node-b", textWith("node-b")]);
   expect(follow("serial", brokeOff, runsOn(b), opened)).toEqual(["wake 10000", "open node-b", textWith("node-b")]);
 });
 
-test("a screen is to be opened again, because the other side's QEMU does not know what was drawn", () => {
+test("a VNC client must reconnect, because the other side's QEMU does not know what was drawn", () => {
   expect(follow("screen", runsOn(b), runsOn(a), opened)).toEqual(["close moved"]);
   expect(follow("screen", brokeOff, runsOn(b))).toEqual(["wake 10000", "close moved"]);
 });
 
-test("a stream that ends while the guest stays where it is ends for the client; a serial line is not taken back", () => {
+test("a stream that ends while the guest stays where it is ends for the client; a serial console is not reclaimed", () => {
   expect(follow("screen", brokeOff, runsOn(a), woke)).toEqual(["wake 10000", "close broken"]);
   expect(follow("serial", brokeOff, runsOn(a), woke)).toEqual(["wake 10000", "close takenOver"]);
 });
@@ -59,7 +59,7 @@ test("a guest that boots again in a new instance of the same name is another sid
   expect(follow("serial", runsOn(sideOn("node-a", "1")), runsOn(sideOn("node-a", "2")))).toEqual(["open node-a"]);
 });
 
-test("KubeVirt may need a while to open the line of the new side, but not for ever", () => {
+test("opening the new side's serial console is retried for a limited time", () => {
   expect(follow("serial", runsOn(b), refused, woke, opened)).toEqual([
     "open node-b",
     "wake 1000",
@@ -70,7 +70,7 @@ test("KubeVirt may need a while to open the line of the new side, but not for ev
   expect(follow("serial", runsOn(b), ...attempts).at(-1)).toBe("close broken");
 });
 
-test("who loses the stream or the right to it is told so, once", () => {
+test("a user who loses the stream or the permission is notified once", () => {
   expect(follow("serial", { tag: "claimed", by: "bob" }, { tag: "rightLost" }, brokeOff)).toEqual(["close takenOver"]);
   expect(follow("screen", { tag: "rightLost" })).toEqual(["close forbidden"]);
 });

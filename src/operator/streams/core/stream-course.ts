@@ -1,11 +1,11 @@
 /**
- * How the stream of a guest's screen or serial line goes on when the guest changes sides, or when its own end breaks off.
+ * State machine of a VNC or serial console stream across takeovers and upstream disconnects.
  *
- * A serial line is bytes without a memory, so the client's connection stays and is joined to the other side. A screen is not: both
+ * A serial console is stateless, so the client's connection stays open and is attached to the other side. VNC is not: both
  * ends of RFB remember what they have agreed on and what was drawn, and the other side's QEMU knows nothing of that. Its client is
  * told to connect again, which takes it a moment.
  *
- *   flows --the other side runs the guest--> serial: opens --opened--> flows;  screen: closed (moved)
+ *   flows --the other side runs the guest--> serial: opens --opened--> flows;  VNC: closed (moved)
  *   flows --broke off--> lost --the other side runs the guest--> as above
  *                        lost --nothing for ten seconds--> closed
  */
@@ -25,7 +25,7 @@ export type StreamCourse = {
   /** The side whose stream the client has, had, or is to get. */
   readonly side: StreamSide;
   readonly state: "flows" | "lost" | "opens" | "closed";
-  /** How often the side has refused its stream since it is asked for it. */
+  /** The number of failed attempts to open this side's stream. */
   readonly refusals: number;
 };
 
@@ -34,18 +34,18 @@ export type StreamEvent =
   | { readonly tag: "opened" }
   | { readonly tag: "refused" }
   | { readonly tag: "brokeOff" }
-  /** The time of the last effect `wake` is up. */
+  /** The timer of the last `wake` effect has expired. */
   | { readonly tag: "woke" }
   /** Somebody else has claimed the stream. */
   | { readonly tag: "claimed"; readonly by: string }
   | { readonly tag: "rightLost" };
 
 export type StreamEffect =
-  /** Leaves the stream of the earlier side, and asks for that of this one. */
+  /** Closes the previous side's stream and opens this side's. */
   | { readonly tag: "open"; readonly side: StreamSide }
   | { readonly tag: "tell"; readonly says: string }
   | { readonly tag: "close"; readonly why: StreamClose; readonly says: string }
-  /** Replaces the time that was set before. */
+  /** Replaces any pending timer. */
   | { readonly tag: "wake"; readonly afterMs: number };
 
 export type StreamStep = { readonly course: StreamCourse; readonly effects: readonly StreamEffect[] };
@@ -74,7 +74,7 @@ export function advanceCourse(course: StreamCourse, event: StreamEvent): StreamS
     case "opened":
       return {
         course: { ...course, state: "flows", refusals: 0 },
-        effects: [{ tag: "tell", says: `The guest runs on ${course.side.node} now.` }],
+        effects: [{ tag: "tell", says: `The VM runs on ${course.side.node} now.` }],
       };
     case "refused":
       return retry(course);
@@ -85,13 +85,13 @@ export function advanceCourse(course: StreamCourse, event: StreamEvent): StreamS
     case "claimed":
       return close(course, "takenOver", `${event.by} has taken it over`);
     case "rightLost":
-      return close(course, "forbidden", `you may not open the guest's ${course.kind} any more`);
+      return close(course, "forbidden", `you may not open the VM's ${course.kind} any more`);
   }
 }
 
 function follow(course: StreamCourse, side: StreamSide): StreamStep {
   if (course.kind === "screen") {
-    return close(course, "moved", `the guest runs on ${side.node} now: connect again`);
+    return close(course, "moved", `the VM runs on ${side.node} now: connect again`);
   }
   return { course: { ...course, side, state: "opens", refusals: 0 }, effects: [{ tag: "open", side }] };
 }
@@ -99,7 +99,7 @@ function follow(course: StreamCourse, side: StreamSide): StreamStep {
 function retry(course: StreamCourse): StreamStep {
   const refusals = course.refusals + 1;
   return refusals > REFUSALS_MAX
-    ? close(course, "broken", `${course.side.node} runs the guest, but KubeVirt does not open its ${course.kind}`)
+    ? close(course, "broken", `${course.side.node} runs the VM, but KubeVirt does not open its ${course.kind}`)
     : { course: { ...course, refusals }, effects: [{ tag: "wake", afterMs: RETRY_MS }] };
 }
 
@@ -112,8 +112,12 @@ function wake(course: StreamCourse): StreamStep {
   }
   // KubeVirt gives a serial line to whoever came last. A client that came back by itself would take it from a user of virtctl.
   return course.kind === "serial"
-    ? close(course, "takenOver", "the line ended: the guest was switched off, or somebody opened it with virtctl")
-    : close(course, "broken", "the screen broke off: the guest was switched off, or its node is lost");
+    ? close(
+        course,
+        "takenOver",
+        "the serial console closed: the VM was powered off, or somebody opened it with virtctl",
+      )
+    : close(course, "broken", "the VNC console disconnected: the VM was powered off, or its node is lost");
 }
 
 const close = (course: StreamCourse, why: StreamClose, says: string): StreamStep => ({
@@ -121,7 +125,7 @@ const close = (course: StreamCourse, why: StreamClose, says: string): StreamStep
   effects: [{ tag: "close", why, says }],
 });
 
-/** An instance that is not known yet is no other one. */
+/** An unknown uid matches any instance. */
 const isSameSide = (one: StreamSide, other: StreamSide): boolean =>
   one.node === other.node &&
   one.vmi.namespace === other.vmi.namespace &&
