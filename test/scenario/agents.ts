@@ -24,11 +24,11 @@ type Record = {
   peer: string;
   isInSync: boolean;
   syncSeconds: number;
-  /** Of the session with the standby. */
+  /** The mode of the current session with the standby. */
   mode: GuestPair["spec"]["mode"];
-  /** For so long memory has been copied to a standby that had none. */
+  /** Time spent copying memory after a change to FaultTolerant. */
   raisedSeconds: number;
-  /** For so long memory has been copied to hand over. */
+  /** Time spent copying memory for a switchover. */
   movingSeconds: number;
   seat?: QuorumSeat;
   override?: OverrideRequest;
@@ -45,7 +45,7 @@ type Side = {
   faults: readonly FaultRecord[];
   /** Whether it is in sync, and since when. */
   sync: { readonly status: string; readonly lastTransitionTime: string };
-  /** As last written; ages alone are no news. */
+  /** The last written status; a change of age alone is not reported. */
   courier: CourierStatus | undefined;
 };
 type CourierStatus = ReturnType<typeof encodeCourierStatus>;
@@ -57,25 +57,24 @@ export type Traffic = {
 };
 
 const SYNC_SECONDS = 3;
-/** As heartbeats have it. */
+/** The heartbeat timeout. */
 const SILENT_SECONDS = 3;
 
 export class SimulatedAgents {
-  /** The parts that are not well, of all nodes. */
   hardwareFaults: readonly HardwareFault[] = [];
   readonly #cluster: SimulatedCluster;
   readonly #records = new Map<string, Record>();
   readonly #sides = new Map<string, Side>();
   readonly #offSeconds = new Map<string, number>();
-  /** Owners that refuse to hand over, with what they say. */
+  /** Owners that refuse to hand over, with their messages. */
   readonly refusals = new Map<string, string>();
-  /** So long an owner copies the guest's memory before it hands over. */
+  /** Duration of the memory copy before a switchover. */
   moveSeconds = 0;
-  /** What guests put on the links, by ProtectedVM. */
+  /** Replication traffic, by ProtectedVM. */
   readonly traffic = new Map<string, Traffic>();
   /** Nodes whose agent is being replaced. */
   readonly #stopped = new Set<string>();
-  /** `NODE SEAT`: a quorum that is not reached from there. */
+  /** Quorums that a node cannot reach, as `NODE preferred|alternate`. */
   readonly blind = new Set<string>();
   /** Nodes whose reports do not reach the API server. */
   readonly mute = new Set<string>();
@@ -113,7 +112,7 @@ export class SimulatedAgents {
     }
   }
 
-  /** Guests that run there go on at their other side, if they can; QEMUs that wait stay. */
+  /** Stops a node's agent. Its primaries switch over if they can; standby QEMUs keep running. */
   stop(node: string): void {
     this.#stopped.add(node);
     for (const pair of this.#cluster.listPairs().filter(({ spec }) => spec.sides.some((side) => side.node === node))) {
@@ -137,7 +136,7 @@ export class SimulatedAgents {
     return !this.#cluster.isOff(node) && !this.blind.has(`${node} ${seat}`);
   }
 
-  /** Whoever reaches both. */
+  /** Any side that reaches both quorums moves the record. */
   #moveRecord({ spec }: GuestPair): void {
     const record = this.#records.get(spec.guest);
     const wanted = spec.quorum?.inForce;
@@ -152,7 +151,7 @@ export class SimulatedAgents {
     }
   }
 
-  /** A standby that has nothing of the guest but the disks starts it anew from them. */
+  /** A standby that has nothing of the guest but the disks boots it from them. */
   #override(pair: GuestPair): void {
     const { metadata, spec } = pair;
     const override = parseOverrideRequest(metadata.annotations?.[requestAnnotations.forceOwner]);
@@ -177,7 +176,7 @@ export class SimulatedAgents {
     }
   }
 
-  /** As a guest does that is shut down from inside. */
+  /** Simulates a shutdown by the guest OS. */
   end(node: string): void {
     for (const [key, side] of this.#sides) {
       if (key.endsWith(` ${node}`) && side.hasGuest) {
@@ -186,7 +185,7 @@ export class SimulatedAgents {
     }
   }
 
-  /** The agent of the node sees it begin, or end. */
+  /** Makes the node's agent observe a fault or its repair. */
   fault(node: string, fault: Fault, tag: "faulted" | "repaired"): void {
     for (const pair of this.#cluster.listPairs().filter(({ spec }) => spec.sides.some((side) => side.node === node))) {
       const side = this.#sideOf(pair, node);
@@ -367,7 +366,7 @@ export class SimulatedAgents {
     }
   }
 
-  /** Memory is copied beside what goes on; without it the standby is synchronised anew, by the difference. */
+  /** A change to FaultTolerant copies memory in the background; a change to HighAvailability resyncs incrementally. */
   #followMode(pair: GuestPair, node: string, record: Record): void {
     if (!record.isInSync || record.mode === pair.spec.mode) {
       record.mode = pair.spec.mode;
@@ -545,7 +544,7 @@ export class SimulatedAgents {
   }
 }
 
-/** What the real agent of `node` makes of the pair. */
+/** Computes the assignment as the real agent of `node` does. */
 function assign(pair: GuestPair, node: string): PlannedGuest {
   const { annotations = {} } = pair.metadata;
   const object = { ...nameOf(pair), generation: 1 };

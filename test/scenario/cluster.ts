@@ -1,9 +1,9 @@
 /**
- * A cluster in memory for stories about the operator: objects, and what KubeVirt, agents and engines make of them, second by
- * second. The operator's plan and reconciler are the real ones; what is simulated here is only what they see.
+ * In-memory cluster for operator scenarios: API objects, and the behaviour of KubeVirt, agents and engines in steps of
+ * a second. The planner and reconciler are real; only what they observe is simulated.
  *
- * An engine is as simple as can be: in sync three seconds after both sides are there, a takeover a second after the owner fell
- * silent. What engines really do is for the simulator of the protocol (test/sim).
+ * Engines are minimal: in sync three seconds after both sides exist, and a takeover one second after the owner goes
+ * silent. The protocol simulator (test/sim) covers their real behaviour.
  */
 import { type DrPolicy, type DrPolicyStatus, parseDrPolicy } from "../../src/api/dr-policy.ts";
 import { type GuestPair, parseGuestPair } from "../../src/api/guest-pair.ts";
@@ -52,7 +52,7 @@ export class RefusedBySimulation extends Error {}
 
 export const SYSTEM = "twinrun";
 export const GUESTS = "twinrun-guests";
-/** On a claim of local storage that is not bound yet: where KubeVirt would start a guest that has no wish. */
+/** Annotation of an unbound local claim: the node on which KubeVirt would start a guest without a node selector. */
 export const LOCAL_ANNOTATION = "simulated/local";
 const START_MS = Date.parse("2026-11-27T12:00:00Z");
 
@@ -79,24 +79,23 @@ export class SimulatedCluster implements ProtectedVmCluster {
   allowedSidecarImages: readonly string[] = [];
   findAttachment: Observed["findAttachment"];
   hasDataVolumes = true;
-  /** What the kubelet says of the pods of new instances, none of which starts. */
+  /** If set, new pods fail to start with this kubelet message. */
   startFailure: string | undefined;
   hardwarePolicy: HardwarePolicy = "Report";
-  /** Whether addresses of images answer CDI's pods for second replicas. */
+  /** False if CDI's imports for second replicas cannot reach their URLs. */
   canFetch = true;
   /** A fetch that gets no answer waits for ever, and counts no failure. */
   doFetchesHang = false;
   /** The garbage collector is behind: the claim of a deleted DataVolume stays as it is. */
   doClaimsLinger = false;
-  /** So long the QEMU of an instance that was deleted goes on; see terminationGracePeriodSeconds. */
+  /** Time for which a deleted VMI's QEMU keeps running; see terminationGracePeriodSeconds. */
   graceSeconds = 0;
-  /** Of engines. */
+  /** The engines' port range. */
   ports = { low: 7_100, high: 8_099 };
-  /** What is in the Secrets of DRPolicies, where that is not usable. */
+  /** Unusable credentials, by DRPolicy. */
   readonly badCredentials = new Map<string, PolicyCredentials>();
-  /** What KubeVirt tells of the VirtualMachines that it has read: all, no generation, or nothing new. */
+  /** KubeVirt's updates of VirtualMachine status: complete, without a generation, or none. */
   machineStatus = "all";
-  /** What the operator did last. */
   lastAct = "";
 
   get nowMs(): number {
@@ -111,7 +110,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     this.lines.push(`${String(this.seconds).padStart(5)}s  ${who.padEnd(9)} ${what}`);
   }
 
-  // What people do.
+  // User actions.
 
   addNode(
     name: string,
@@ -169,7 +168,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     this.say("person", `powers ${name} ${isOn ? "on" : "off"}`);
   }
 
-  /** Its controllers put the label on as soon as they are of another version than an instance's pod. */
+  /** KubeVirt sets this label as soon as its version differs from that of a VMI's pod. */
   outdateInstances(): void {
     for (const vmi of this.listKind("VirtualMachineInstance")) {
       vmi.metadata = { ...vmi.metadata, labels: { ...vmi.metadata.labels, [OUTDATED_LABEL]: "" } };
@@ -275,7 +274,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     return [...this.#objects.keys()].filter((key) => !/^(Node|Pod) /.test(key)).sort();
   }
 
-  // What the operator sees and does.
+  // The operator's interface.
 
   observe(key: string, remembered: Remembered, nowMs: number): Observed | undefined {
     const [namespace = "", name = ""] = key.split("/");
@@ -353,7 +352,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     };
   }
 
-  /** The operator sees no more of an object than its copies have. */
+  /** Trims objects as the operator's caches do. */
   #listKept<Kept>(kind: string, keep: (object: Given) => Kept): readonly Kept[] {
     return this.listKind(kind).map((object) => keep(object));
   }
@@ -381,7 +380,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     return this.listKind("DRPolicy").map((policy) => parseDrPolicy(policy, policy.metadata.name));
   }
 
-  /** As the operator does it beside its ProtectedVMs. */
+  /** Updates DRPolicy statuses, as the operator does. */
   reportPolicies(): void {
     for (const drPolicy of this.#listPolicies()) {
       const { name } = drPolicy.metadata;
@@ -629,7 +628,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     }
   }
 
-  // What KubeVirt and CDI do, once a second.
+  // KubeVirt and CDI, stepped once a second.
 
   runKubeVirt(): void {
     this.recoverySite.run();
@@ -705,7 +704,7 @@ export class SimulatedCluster implements ProtectedVmCluster {
     }
   }
 
-  /** By the spec that it had earlier. */
+  /** Starts a VirtualMachine from a stale spec. */
   startLate(name: string, earlier: Json, node: string | undefined): void {
     const machine = this.listKind("VirtualMachine").find(({ metadata }) => metadata.name === name);
     if (machine !== undefined) {

@@ -1,4 +1,4 @@
-/** What the operator does while a replica reports that it may have the newer disks. */
+/** Operator behaviour while a replica reports that it may have the newer disks. */
 import { expect, test } from "@jest/globals";
 import { present } from "../../src/lib/assert.ts";
 import { type Json, readObjects } from "../../src/lib/json-merge.ts";

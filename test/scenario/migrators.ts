@@ -1,6 +1,6 @@
 /**
- * The migrators of a simulated cluster: two seconds of disks, two of memory, one of switch. What they really do is for the simulator
- * of the protocol (test/sim). They throw when the operator endangers a guest.
+ * Simulated migrators: two seconds of disks, two of memory, one of switch. They throw when the operator endangers a
+ * guest. The protocol simulator (test/sim) covers their real behaviour.
  */
 import { type GuestPair } from "../../src/api/guest-pair.ts";
 import { type SideLiveProtection } from "../../src/api/live-protection.ts";
@@ -21,7 +21,7 @@ type Attempt = {
   readonly instanceUid: string | undefined;
   /** An index into STEPS. */
   step: number;
-  /** For so long the target has held the guest without its source. */
+  /** Time for which the target has held the guest without its source. */
   heldSeconds: number;
   ofSource: Report;
   ofTarget: Report;
@@ -42,15 +42,15 @@ const MACHINE = JSON.stringify({
 const TROUBLES: Readonly<Record<string, Report>> = {
   busy: { phase: "Stayed", reason: "MemoryTooBusy", message: "it changes its memory too fast", neededPauseMs: 900 },
   differs: { phase: "Stayed", reason: "MachineDiffers", message: "device ua-lan has another address" },
-  owned: { phase: "Stayed", reason: "OwnedElsewhere", message: "the quorum's record gives the guest to node-b" },
-  interrupted: { phase: "Stayed", reason: "Interrupted", message: "the agent of the guest's node was restarted" },
+  owned: { phase: "Stayed", reason: "OwnedElsewhere", message: "the quorum's record gives the VM to node-b" },
+  interrupted: { phase: "Stayed", reason: "Interrupted", message: "the agent of the VM's node was restarted" },
 };
 
 const isOver = ({ phase }: Report): boolean => phase === "Moved" || phase === "Stayed";
 
 export class SimulatedMigrators {
   /**
-   * A key of TROUBLES, which strikes in the phase Memory; `garbled` for a description that is none; `undeclared` for a target that
+   * A key of `TROUBLES`, which occurs in the phase Memory; `garbled` for an invalid description; `undeclared` for a target that
    * holds the guest when its source dies; or `unheard` for a source that does not learn that its guest has moved.
    */
   trouble: string | undefined;
@@ -65,7 +65,7 @@ export class SimulatedMigrators {
     this.#cluster = cluster;
   }
 
-  /** What the agent of the node says of the migration; undefined if it knows of none. */
+  /** Returns the node's migration report, if any. */
   report({ spec }: GuestPair, node: string): SideLiveProtection | undefined {
     const known = this.#attempts.get(spec.guest);
     return known === undefined || spec.liveProtection === undefined || this.outdated.has(node)
@@ -226,7 +226,7 @@ export class SimulatedMigrators {
   }
 
   #stay(known: Attempt, stay: Report): void {
-    // A target that the source has never reached goes on waiting until the attempt is called off.
+    // A target that the source never reached keeps waiting until the attempt is cancelled.
     if (known.step > 0) {
       known.ofTarget = { phase: "Stayed", reason: stay.reason };
       this.#cluster.setStatus("VirtualMachineInstance", known.target.vmi, { qemu: "dead" });

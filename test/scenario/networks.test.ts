@@ -1,4 +1,4 @@
-/** What the operator does about a VM's networks. */
+/** Operator validation of a VM's networks. */
 import { expect, test } from "@jest/globals";
 import { planPair } from "../../src/agent/core/pair-assignment.ts";
 import { present } from "../../src/lib/assert.ts";

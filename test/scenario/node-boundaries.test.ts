@@ -1,4 +1,4 @@
-/** What a tenant's VM may use of the nodes, and which pods the agents accept for it. */
+/** Tenant isolation on nodes: resource limits, and the pods that agents accept for a VM. */
 import { describe, expect, test } from "@jest/globals";
 import { planAssignmentChange } from "../../src/agent/core/assignment-change.ts";
 import { planPair } from "../../src/agent/core/pair-assignment.ts";
@@ -20,7 +20,7 @@ async function begin(commands: string, settings: Partial<SimulatedCluster> = {})
   return story;
 }
 
-/** What the agent on this node starts engines for. */
+/** Lists the assignments of this node's agent. */
 const listAssignments = ({ cluster }: Story, node: string): readonly GuestAssignment[] =>
   cluster.listPairs().flatMap((pair) => {
     const [object, annotations] = [{ ...nameOf(pair), generation: 1 }, pair.metadata.annotations ?? {}];

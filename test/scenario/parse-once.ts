@@ -1,4 +1,6 @@
-/** A story reads every object several times a second, and checking them against their schemas would take half of its time. */
+/**
+ * Memoized parsing. A scenario reads every object several times a second, and validation would take half of its run time.
+ */
 
 /** `parse`, but for an object that has not changed since its last time it returns the same result. */
 export function parseOnce<Parsed>(

@@ -1,4 +1,4 @@
-/** What a tenant, or a site that was taken over, cannot make the operator do with a vault. */
+/** Access control for recoveries: limits on what a tenant or a compromised site can make the operator do with a vault. */
 import { expect, test } from "@jest/globals";
 import { present } from "../../src/lib/assert.ts";
 import { type Json, readObjects, readPath } from "../../src/lib/json-merge.ts";

@@ -1,4 +1,4 @@
-/** The own vault of a simulated cluster, from which guests are recovered, and the pods that fill volumes from it. */
+/** The local vault of a simulated cluster, from which guests are recovered, and the pods that fill volumes from it. */
 import { type ProtectedVm } from "../../src/api/protected-vm.ts";
 import {
   type RecoveryFacts,
@@ -35,17 +35,17 @@ export class SimulatedRecoverySite {
   readonly #guests: KeptGuest[] = [];
   readonly #known = new Map<string, Known>();
   readonly #startedAt = new Map<string, number>();
-  /** When each return began, by its id. */
+  /** Start time of each failback, by ID. */
   readonly #returns = new Map<string, number | "CalledOff">();
   readonly #overtaken = new Set<string>();
   /** The uids of the VMs that were stopped at their sites. */
   readonly superseded: string[] = [];
   /** The entries of the Namespace's annotation twinrun.dev/may-recover. */
   sources: readonly string[] = ["*:shop"];
-  /** What a site has sent after the points that are recovered. */
+  /** A manifest that the site sent after the recovered points. */
   newestManifest: string | undefined;
   isOn = true;
-  /** What pods that fill volumes end with. */
+  /** If set, restore pods fail with this message. */
   fillFailure: string | undefined;
 
   constructor(cluster: SimulatedCluster) {
@@ -153,13 +153,13 @@ export class SimulatedRecoverySite {
     return { ...told, progress: { phase: this.#findPhase(id), readBytes: 0 } };
   }
 
-  /** The guests whose returns are under way are started anew. */
+  /** Starts the guests elsewhere whose failback is in progress. */
   overtake(): void {
     this.#returns.forEach((_, id) => this.#overtaken.add(id));
     this.#cluster.say("vault", "starts the guests that return anew");
   }
 
-  /** Each phase of a return takes the same time, which stands still while the vault is off. */
+  /** Each phase of a failback takes the same time, not counting vault downtime. */
   #findPhase(id: string): ReturnProgress["phase"] {
     const since = this.#returns.get(id) ?? "CalledOff";
     return since === "CalledOff"
@@ -214,7 +214,7 @@ export class SimulatedRecoverySite {
     return { tag: "listed", atMs: this.#cluster.nowMs, guests, sources, uid, point, started: known.started };
   }
 
-  /** One that moves in order sends its last point before the vault agrees. */
+  /** In a planned move the source sends its last point before the vault agrees. */
   #supersede(step: Extract<RecoveryStep, { readonly tag: "supersedeSource" }>): { uid: string; generation: number } {
     const index = this.#guests.findIndex(({ guest }) => guest.uid === step.uid);
     const kept = this.#guests[index];

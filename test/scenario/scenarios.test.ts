@@ -1,9 +1,8 @@
 /**
- * Stories about the operator, as folders of commands and the timeline that has to come of them. UPDATE=1 writes the timelines
- * anew; what changed in them is to be read like code.
+ * Operator scenarios: directories with commands and the expected timeline. UPDATE=1 regenerates the timelines; review
+ * their diff like code.
  *
- * Each story is told twice: the second time the operator dies after every single thing it does. The way there differs, what is
- * there in the end must not.
+ * Each scenario runs twice. The second time, the operator crashes after every action, and the final state must be the same.
  */
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -22,10 +21,10 @@ describe.each(names)("%s", (name) => {
   const commands = readFileSync(join(directory, name, "commands"), "utf8");
   const expectedPath = join(directory, name, "timeline.txt");
   let told: Promise<Story> | undefined;
-  /** Both tests look at the same telling with an operator that lives. */
+  /** Both tests share one run without crashes. */
   const tellCalmly = (): Promise<Story> => (told ??= tell(new Story(), commands));
 
-  test("is told as expected", async () => {
+  test("matches its timeline", async () => {
     const story = await tellCalmly();
     const timeline = `${story.lines.join("\n")}\n`;
     if (process.env["UPDATE"] === "1") {

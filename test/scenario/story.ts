@@ -1,5 +1,5 @@
 /**
- * A story: commands in, the whole timeline out. A line of a command file is
+ * Scenario runner: executes commands and records the timeline. A line of a command file is
  *
  *   node NAME [label=value...] [models=A,B] [links=NAME:HOST,...]   a node that is there from the start, or comes later
  *   vm NAME [stopped] [lun] [local=NODE] [on=NODE]   a VirtualMachine with one disk, as a user has it; on local storage it is
@@ -8,9 +8,9 @@
  *   edit vm|vmi NAMESPACE/NAME-PREFIX JSON       merges a patch into a VirtualMachine or its instance, the status included
  *   migrations busy|differs|interrupted|garbled|undeclared|unheard|owned|well   what becomes of migrations from here on
  *   await-restart NAME                           its status is that of a release which asks for a restart of every guest that runs
- *   hold [PHASE]                                 migrations stay in this phase; without one they go on
+ *   hold [PHASE]                                 migrations stay in this phase; without one they continue
  *   old-agent NODE, new-agent NODE               its agent knows no migrations, or does
- *   vm-status all|no-generation|stale            what KubeVirt tells of the VirtualMachines that it has read
+ *   vm-status all|no-generation|stale            what KubeVirt reports about the VirtualMachines that it has read
  *   twins                                        prints what machine each instance is
  *   sites NAME [SITE=label=value SITE=label=value [quorum=HOST:PORT,HOST:PORT]]   a SplitSitePair; without sites it is deleted
  *   policy NAME [objective=SECONDS]              a DRPolicy; without options it is deleted
@@ -30,7 +30,7 @@
  *   keep GUEST NUMBER [SITE]                     this site's own vault has so many points of the guest, the last one of now
  *   keep-larger GUEST                            it gets one more, in which the guest's disk has grown
  *   own-vault off|on                             this vault does not answer, or does again
- *   overtake                                     this vault starts the guests anew that return through it
+ *   overtake                                     this vault starts the guests whose failback is in progress
  *   fail-fills MESSAGE..., allow-fills           pods that fill volumes from this vault end with this message, or work again
  *   spec NAME JSON                               merges a patch into the spec
  *   annotate NAME ANNOTATION [VALUE]             without a value the annotation goes
@@ -44,7 +44,7 @@
  *   forget NAME NOTE...                          the pair's notes are those of a release that does not know these
  *   fault NODE COMPONENT CODE WORDS...           its agent sees a fault that is over at once
  *   break NODE COMPONENT CODE WORDS..., mend NODE COMPONENT CODE   one that lasts
- *   ail NODE PART CODE WORDS..., heal NODE       a part of its hardware is not well, or all are again
+ *   ail NODE PART CODE WORDS..., heal NODE       a part of its hardware has a fault, or all are repaired
  *   hardware-policy Report|Move                  the operator's flag
  *   problem NODE CONDITION                       node-problem-detector sets it
  *   ignore NODE PART,...                         a person has these parts ignored
@@ -64,7 +64,7 @@
  *   agent NODE off|on                            it is replaced by another one
  *   maintain NODE, maintained NODE, resume NODE  kubectl twinrun maintenance NODE begin, status, end
  *   outdate                                      KubeVirt has a new launcher: every instance there is has an old one
- *   grace SECONDS                                QEMU goes on for so long when its instance is deleted, from here on
+ *   grace SECONDS                                QEMU runs for this long when its instance is deleted, from here on
  *   spoil NAME                                   somebody edits the GuestPair
  *   unmark KIND NAMESPACE/NAME-PREFIX            somebody takes away what the operator finds an object by
  *   refuse KIND WORDS..., allow KIND, refuse-handover NODE WORDS..., allow-handover NODE
@@ -113,7 +113,7 @@ const VAULT_NEWS: Readonly<Record<VaultState, string>> = {
   full: "has no room any more",
   superseded: "has started its guests",
 };
-/** Kubernetes waits 40 s for a kubelet; the stories are shorter with five. */
+/** Kubernetes waits 40 s for a kubelet; the scenarios are shorter with five. */
 const NODE_SILENT_SECONDS = 5;
 
 const readValue = (text = ""): string | number => (/^[0-9]+$/.test(text) ? Number(text) : text);
@@ -125,7 +125,7 @@ function encodePolicyRef(given: ReadonlyMap<string, readonly string[]>): Json {
 
 type Disk = { readonly dataVolumeTemplates: readonly Json[]; readonly system: Json };
 
-/** One that is made for the guest. */
+/** A disk that is provisioned for the guest. */
 function encodeDisk(guest: string): Disk {
   const name = `${guest}-system`;
   const spec = { source: { blank: {} }, storage: { resources: { requests: { storage: "10Gi" } } } };
@@ -208,7 +208,7 @@ export class Story {
     return this.#cluster.lines;
   }
 
-  /** What there is, whichever way it came to be. */
+  /** Lists the names of all objects. */
   names(): readonly string[] {
     return this.#cluster.names();
   }
@@ -218,7 +218,7 @@ export class Story {
     return this.#cluster.listKind("ProtectedVM");
   }
 
-  /** What is said of each ProtectedVM in the end. */
+  /** Returns the final status of each ProtectedVM. */
   ends(): readonly unknown[] {
     return this.#cluster.listKind("ProtectedVM").map(({ metadata, status }) => ({
       name: metadata.name,
@@ -247,7 +247,7 @@ export class Story {
     });
   }
 
-  /** Once for each thing it does in a second, or what has to be done again in each life would leave no time for the rest. */
+  /** Crashes once per action and second; otherwise an action that is repeated after each restart would starve the rest. */
   #die(step: string): void {
     const done = `${this.#cluster.seconds} ${step === "writeStatus" ? step : this.#cluster.lastAct}`;
     if (this.#isDeadly && !this.#deaths.has(done)) {
@@ -834,7 +834,7 @@ export class Story {
     }
   }
 
-  /** As somebody does who means well. */
+  /** Simulates a manual edit of the GuestPair. */
   #spoil(name: string): void {
     const pair = this.#cluster.listKind("GuestPair").find(({ metadata }) => metadata.name.startsWith(name));
     if (pair !== undefined) {
@@ -899,7 +899,7 @@ export class Story {
     }
   }
 
-  /** Every object is looked at every second, as if something of it had changed; that must not do anything twice. */
+  /** Reconciles every object every second, which also checks idempotence. */
   async #reconcileAll(): Promise<void> {
     for (const { metadata } of this.#cluster.listKind("ProtectedVM")) {
       await this.#reconcile(`${NAMESPACE}/${metadata.name}`);
@@ -918,6 +918,6 @@ export class Story {
         this.#reconciler = this.#begin();
       }
     }
-    throw new Error(`${key}: a hundred lives were not enough for one second`);
+    throw new Error(`${key}: the reconcile did not finish within 100 restarts`);
   }
 }

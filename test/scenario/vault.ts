@@ -1,7 +1,6 @@
 /**
- * The vault of a simulated cluster, and the couriers that send recovery points there: the first copy takes three seconds, and a
- * point is made whenever half of the objective has passed. What real ones do is for their own tests; here it matters what the
- * operator makes of it.
+ * Simulated vault and couriers: the first copy takes three seconds, and a point is created whenever half of the RPO has
+ * passed. Only the operator's reaction matters here; the real components have their own tests.
  */
 import { type GuestPair } from "../../src/api/guest-pair.ts";
 import { type CourierReport, type PointSummary } from "../../src/replication/core/journal/recovery-order.ts";
@@ -17,10 +16,10 @@ const COPY_SECONDS = 3;
 export class SimulatedVault {
   state: VaultState = "on";
   readonly #guests = new Map<string, Guest>();
-  /** What each courier has heard, by guest and node. */
+  /** The points that each courier last received, by guest and node. */
   readonly #heard = new Map<string, readonly PointSummary[]>();
 
-  /** A second in the life of the courier on this node. */
+  /** Advances this node's courier by one second. */
   send({ guest: { uid }, objectiveSeconds }: Order, node: string, nowMs: number): CourierReport {
     const guest = this.#guests.get(uid) ?? { points: [], copiedSeconds: 0 };
     this.#guests.set(uid, guest);
@@ -44,7 +43,7 @@ export class SimulatedVault {
     };
   }
 
-  /** The courier on this node is gone, with what it has heard. */
+  /** Removes this node's courier and its state. */
   forget({ guest: { uid } }: Order, node: string): void {
     this.#heard.delete(`${uid} ${node}`);
   }
