@@ -6,7 +6,7 @@ Node annotations:
     replication-links:
       - NAME=ADDRESS,...
       - >-
-        The node's replication links. The first is preferred. See docs/guides/replication-network.md. Default: the
+        The node's replication links. The first to connect carries the data until it fails. See docs/guides/replication-network.md. Default: the
         node's InternalIP.
     replication-mib-per-second:
       - NUMBER

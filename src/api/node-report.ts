@@ -1,7 +1,7 @@
 /**
  * Node capability report, from tests run in the init container of the node's agent (src/main/node-probe.ts).
  *
- * The report is that container's termination message, which kubelet copies into the pod's status. So the agent needs no permission to
+ * The report is that container's termination message, which kubelet copies into the pod's status. So the agent need not
  * write a Node or a Pod, and a node can report only for itself.
  */
 import { z } from "zod";

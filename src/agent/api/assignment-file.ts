@@ -155,10 +155,10 @@ const anyGuest = object("a guest", {
     "The replication port of this VM on both hosts.",
   ),
   links: z
-    .array(link, "the list of replication links to the peer, the first one preferred")
+    .array(link, "the list of replication links to the peer")
     .min(1, "a list of at least one replication link to the peer")
     .max(8, "a list of at most 8 replication links")
-    .describe("The replication links to the peer. The first is preferred."),
+    .describe("The replication links to the peer. The first to connect carries the data until it fails."),
   disks: z
     .array(disk, "the list of disks, [] for none")
     .max(64, "a list of at most 64 disks")

@@ -9,7 +9,7 @@
  * A host that has lost its power begins in `looking` again, while the source may still count on the QEMU that it had. So the record
  * is read in `receiving` too, and a guest that is given to this side then is handed back, from `holding`.
  *
- * Output is buffered until `endArrived`. Up to then nobody has seen the guest here, so the source may still resume in its place. That
+ * Output is buffered until `endArrived`. By then no client saw the guest here, so the source may still resume in its place. That
  * lets the guest run ahead from `loaded` on, as a primary does between two checkpoints: it warms up while the quorum is asked.
  */
 import { unreachable } from "../../../lib/assert.ts";
