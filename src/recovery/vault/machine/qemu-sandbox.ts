@@ -2,7 +2,7 @@
  * Confines the QEMU of a vault that runs as root. QEMU opens layers (read-only), key, taps and sockets, and then changes to a user
  * of its own and into a chroot, before the VM's first instruction.
  *
- * The chroot is the directory of the run's overlays. QEMU cannot create or rename files there, so the vault never follows a link that
+ * The chroot is the run's overlay directory. QEMU cannot create or rename files there, so the vault never follows a link that
  * QEMU has created. The directory's group is QEMU's uid, which is how a restarted vault knows it.
  */
 import { execFile } from "node:child_process";

@@ -132,7 +132,7 @@ function isRenewalDue({ targetAtMs, lockedUntilMs }: CopyChain, { nowMs, rules }
 }
 
 /**
- * True if a chain must not be continued: its lock has ended during an outage, it was begun while the clock was ahead, or the point
+ * True if a chain must not be continued: its lock expired during an outage, it was begun while the clock was ahead, or the point
  * that it is copying is damaged.
  */
 export const isChainUnusable = (chain: CopyChain, damagedPoints: readonly number[], nowMs: number): boolean =>

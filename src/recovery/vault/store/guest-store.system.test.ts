@@ -361,7 +361,7 @@ describe("a store", () => {
     bytes.write("FIRST", bytes.indexOf("firstfirst"));
     writeFileSync(layer, bytes);
     await openStore();
-    const problem = "disk root: the 64 KiB at 0 are not what was kept";
+    const problem = "disk root: the 64 KiB at 0 do not match their checksum";
     expect((await store.verify(() => undefined)).badPoints).toEqual([
       { number: 1, problem },
       { number: 2, problem },
@@ -384,9 +384,9 @@ describe("a store", () => {
     damage("first");
     damage("passing");
     await openStore();
-    const problem = `disk root: the 64 KiB at ${MIB} are not what was kept`;
+    const problem = `disk root: the 64 KiB at ${MIB} do not match their checksum`;
     expect((await store.verify(() => undefined)).badPoints).toEqual([
-      { number: 1, problem: "disk root: the 64 KiB at 0 are not what was kept" },
+      { number: 1, problem: "disk root: the 64 KiB at 0 do not match their checksum" },
       { number: hourly, problem },
       { number: newest, problem },
     ]);

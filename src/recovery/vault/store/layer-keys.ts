@@ -66,7 +66,7 @@ export class LayerKeys {
     const secrets = [...listKeyOptions(newKey), "--object", `secret,id=old,file=${oldKey.replaceAll(",", ",,")}`];
     const run = async (key: string, ...args: readonly string[]): Promise<Buffer> => {
       const image = { driver: "luks", "key-secret": key, file: { driver: "file", filename: this.#scratch } };
-      await runLayerTool("changed no key", [...args, ...secrets, "could not change the key"]);
+      await runLayerTool("could not change the key", [...args, ...secrets, `json:${JSON.stringify(image)}`]);
       return (await readFile(this.#scratch)).subarray(0, header.length);
     };
     if ((await run(KEY_ID, "map", "--output=json").catch(() => undefined)) !== undefined) {

@@ -371,8 +371,8 @@ export class StoreLayers {
   /**
    * Returns false if a kill or a loss of power has left the open layer volatile or damaged. It holds no point.
    *
-   * A layer larger than its disk was interrupted while it was created or enlarged. It is not shrunk, because QEMU would write tables for
-   * all that it cuts off: 512 MiB of them for the 2 TiB that a new layer begins with.
+   * A layer larger than its disk is left from an interrupted create or resize. It is not shrunk, because QEMU would write tables
+   * for all that it cuts off: 512 MiB of them for the 2 TiB that a new layer begins with.
    */
   async #tryOpen(file: string, backing: string | null, disk: CurrentDisk): Promise<boolean> {
     const header = await readLayerHeader(this.#pathOf(file));
