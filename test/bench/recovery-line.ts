@@ -96,7 +96,7 @@ async function readCarried(line: ChildProcess): Promise<number> {
 const readLoggedPoints = ({ logPath }: FarVault): readonly LoggedPoint[] =>
   readFileSync(logPath, "utf8")
     .split("\n")
-    .filter((line) => line.includes('"a recovery point is kept"'))
+    .filter((line) => line.includes('"recovery point stored"'))
     .map((line) => JSON.parse(line) as LoggedPoint);
 
 function describeAges(points: readonly LoggedPoint[], { fromMs, toMs }: Interval, tps: number): Figure {

@@ -55,7 +55,7 @@ async function timeStart(lab: Lab, vault: FarVault, guest: PlacedGuest, withMemo
   ];
   const fromMs = Date.now();
   const [said, atMs] = await Promise.all([vault.ask("start", guest.name, ...words), waitForAnswer(lab, "q", guest)]);
-  assert(said.includes("it goes on from its memory") === withMemory, said);
+  assert(said.includes("it resumes from saved memory") === withMemory, said);
   await vault.ask("stop", guest.name, "--force", "--yes");
   return atMs - fromMs;
 }

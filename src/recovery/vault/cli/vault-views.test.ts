@@ -51,13 +51,13 @@ test("has a column for copies, and lists copy errors", () => {
   const newest = { number: 7, at: "2026-05-02T09:00:00Z", keptAt: "", copiedAt: "", lockedUntil: "" };
   const guests: readonly VaultGuestStatus[] = [
     { ...web, copy: { newest, isLate: false, waitingBytes: 0, problem: null } },
-    { ...web, copy: { newest: null, isLate: true, waitingBytes: 2 ** 30, problem: "no room" } },
+    { ...web, copy: { newest: null, isLate: true, waitingBytes: 2 ** 30, problem: "no space" } },
   ];
   const lines = writeStatus({ guests, freeBytes: 1, growthBytesPerDay: 0, problems: [] }, now, plainPaint);
   expect(lines[0]).toMatch(/ RUNS +COPIED$/);
   expect(lines[1]).toEqual(textWith("3h"));
   expect(lines[2]).toEqual(textWith("1 GiB"));
-  expect(lines.slice(5)).toEqual([textWith("shop/web", "no room")]);
+  expect(lines.slice(5)).toEqual([textWith("shop/web", "no space")]);
 });
 
 test("the report is a table, or CSV that preserves text fields", () => {

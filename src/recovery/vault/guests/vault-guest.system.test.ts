@@ -85,9 +85,9 @@ test("the writes of an aborted failback are in no point of a VM that is given ba
   const guest = find("returned");
   jest.spyOn(GuestStore.prototype, "keepOverlays").mockImplementationOnce(async () => {
     await guest.store.use((store) => store.write(0, MIB, randomBytes(4096)));
-    throw new VaultStoreFailure("StoreFull", "no room for the rest");
+    throw new VaultStoreFailure("StoreFull", "no space for the rest");
   });
-  await expect(guest.keepRun({ base: 1, files: [] })).rejects.toThrow(failureWith("StoreFull", "no room"));
+  await expect(guest.keepRun({ base: 1, files: [] })).rejects.toThrow(failureWith("StoreFull", "no space"));
 
   const after = await greet(hello);
   await keep(after, "two");

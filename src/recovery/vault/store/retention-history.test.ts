@@ -107,7 +107,7 @@ describe("a year of history", () => {
   });
 
   test.each<[string, (nowMs: number) => number]>([
-    ["stands still", () => 0],
+    ["is stuck", () => 0],
     ["races", (nowMs) => nowMs * 40],
   ])("is the same if the source's clock %s", (_, sourceClock) => {
     const history = Object.assign(new History(monthly), { sourceClock });

@@ -104,7 +104,7 @@ describe("the schedule of retention", () => {
 
   test.each<[string, (ranMs: number) => number]>([
     ["was a month ahead at a daily point", (ranMs) => (ranMs < HOUR_MS ? ranMs + 30 * DAY_MS : ranMs)],
-    ["stands still", () => 0],
+    ["is stuck", () => 0],
   ])("[retention-wrong-clock] a group keeps hourly and daily points although its clock %s", (_, readClock) => {
     const group = { name: "shop/db", size: 2 };
     const points: AgedPoint[] = [];
