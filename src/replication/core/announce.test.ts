@@ -1,4 +1,4 @@
-/** Who tells switches where the guest is: what clients send while nobody runs it has to wait where it will be read. */
+/** Address announcements: while the guest is not running, client traffic must queue on the side that will resume it. */
 import { describe, expect, test } from "@jest/globals";
 import { buildSide, record, session } from "../../../test/fixtures/replication/protocol-side.ts";
 import { present } from "../../lib/assert.ts";
@@ -23,20 +23,20 @@ describe("a standby that may have to take over", () => {
   const lost = (link: string): SideEvent => ({ tag: "linkDown", link, by: "silent" });
   const told = (message: Message): SideEvent => ({ tag: "received", link: "one", message });
 
-  test("announces the guest when the last link is gone, before it asks", () => {
+  test("announces the guest when the last link goes down, before it requests the takeover", () => {
     const effects = effectsOf(holds(["one"]), lost("one"));
     expect(effects).toContain("announceGuest");
     expect(effects).not.toContain("readRecord");
   });
 
-  test("not while the other side is heard on another link", () => {
+  test("does not announce it while another link is up", () => {
     expect(effectsOf(holds(["one", "two"]), lost("one"))).not.toContain("announceGuest");
   });
 
   test.each<Message>([
     { tag: "guestDied", epoch: 7 },
     { tag: "handOver", session, epoch: 7, term: 3 },
-  ])("announces it at once when told $tag", (message) => {
+  ])("announces it immediately on $tag", (message) => {
     const effects = effectsOf(holds(["one", "two"]), told(message));
     expect(effects).toContain("announceGuest");
     expect(effects.indexOf("announceGuest")).toBeLessThan(effects.findIndex((tag) => /activate|readRecord/.test(tag)));
@@ -48,12 +48,12 @@ describe("a hand-over", () => {
   const stopped = step(begun, { tag: "captured", session, epoch: 8, final: true });
   const expectGuest: Message = { tag: "expectGuest", session };
 
-  test("is told to the standby as soon as the guest is stopped, before the quorum is asked", () => {
+  test("is reported to the standby as soon as the guest is stopped, before the quorum request", () => {
     const { effects } = step(sideIn("a", protectedState, ["one"]), { tag: "switchoverAsked" });
     expect(effects).toEqual([{ tag: "captureFinal" }, { tag: "send", link: "one", message: expectGuest }]);
   });
 
-  test("and again when output has left here, by which switches learn the way back", () => {
+  test("is reported again after output is released, because switches relearn the old port from it", () => {
     const acked = step(stopped.side, { tag: "received", link: "one", message: { tag: "ack", session, epoch: 8 } });
     const tags = acked.effects.map((effect) => (effect.tag === "send" ? effect.message.tag : effect.tag));
     expect(tags.filter((tag) => /releaseOutput|expectGuest|askQuorum/.test(tag))).toEqual([
@@ -63,7 +63,7 @@ describe("a hand-over", () => {
     ]);
   });
 
-  test("the standby announces the guest then, and keeps what comes in, also when the last epoch comes later", () => {
+  test("makes the standby announce the guest and queue inbound packets, even if the last epoch arrives later", () => {
     const standby = sideIn("b", { ...holding, link: "one" }, ["one"]);
     const told = step(standby, { tag: "received", link: "one", message: expectGuest });
     expect(told.effects.map(({ tag }) => tag)).toEqual(["announceGuest"]);
@@ -71,7 +71,7 @@ describe("a hand-over", () => {
     expect(held.state).toMatchObject({ tag: "holding", epoch: 8, expectsGuest: true });
   });
 
-  test("of another session is none of the standby's business", () => {
+  test("of another session is ignored by the standby", () => {
     const standby = sideIn("b", { ...holding, link: "one" }, ["one"]);
     expect(effectsOf(standby, { tag: "received", link: "one", message: { ...expectGuest, session: "2.n.0" } })).toEqual(
       [],
@@ -93,7 +93,7 @@ describe("a hand-over", () => {
   });
 });
 
-test("[announce-new-standby] a primary whose standby appears announces the guest, whose address was on the standby's network card for a while", () => {
+test("[announce-new-standby] a primary announces the guest when a standby appears, because the standby's NIC briefly had its address", () => {
   const alone = sideIn("a", { role: "primary", tag: "alone", last: null }, ["one"]);
   const message: Message = {
     tag: "welcome",
@@ -116,13 +116,13 @@ describe("a primary that stays the owner", () => {
     return { tag: "quorumAnswered", requestId: request.requestId, outcome: decision };
   };
 
-  test("takes the guest's addresses back when it may go on alone", () => {
+  test("announces the guest's addresses again when it may run alone", () => {
     const effects = effectsOf(arbitrating, grant(arbitrating));
     expect(effects.indexOf("announceGuest")).toBeGreaterThan(effects.indexOf("openOutput"));
     expect(effects).toContain("openOutput");
   });
 
-  test("and when the standby is back before the quorum has answered", () => {
+  test("announces them when the standby returns before the quorum responds", () => {
     const up = step(arbitrating, { tag: "linkUp", link: "one" }).side;
     const holds = { session, epoch: 7 };
     const message: Message = { tag: "welcome", version: PROTOCOL_VERSION, node: "b", term: 2, holds, disksKnown: true };

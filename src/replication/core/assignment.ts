@@ -1,36 +1,35 @@
 /**
- * What a node has to run, and what its agent and the engine of each guest tell one another.
+ * Guest assignments, and the IPC protocol between an agent and its engines.
  *
- * An assignment is one guest on this node, written by whoever places guests (a file, or the cluster's GuestPair). The agent
- * starts one engine process per assignment and speaks with it over Node's IPC channel (JSON objects, in order, at most
- * once). The life of a channel:
+ * An assignment configures one guest on this node and comes from a file or a GuestPair. The agent starts one engine
+ * process per assignment and communicates with it over Node's IPC channel (JSON objects, in order, at most once):
  *
- *   agent  -> configure            the first message, always; names a QEMU of this guest that is already alive, if any
- *   engine -> guestWanted          when its role needs a QEMU; answered by guestFound or guestFailed
- *   engine -> killGuest            when its QEMU must not run any more; answered by guestDied once it is gone
- *   engine -> report, transition   transitions as they happen; a report with news, at most once a second, and without news
- *                                  at least every 5 s: an engine silent for 30 s hangs and is killed
- *   agent  -> totalsWanted         the totals (engine-totals.ts) of the last report are too old for a request; answered by totals
- *   engine -> fault, repaired      what of this side fails, each time it is seen, and what works again (faults.ts)
- *   agent  -> switchover           planned hand-over; answered by switchoverAnswered with the same requestId
- *   agent  -> retuned              the mode, the latency contract, the detection time or the order for recovery points changed, or a
- *                                  whole copy or a comparison of the standby is asked for
- *   engine -> freezeWished         the guest's file systems are to be frozen or thawed (journal/freeze.ts); answered by freezeNews
- *   engine -> groupCutNews         the guests of a group get recovery points of one instant (replication/core/journal/group-cut.ts)
- *   agent  -> groupCut             what the engine has to do for that
- *   agent  -> superseded           another site runs the guest: here it stands still, on both sides, until that is over
- *   agent  -> linkShared           what the engine may put on the links, so that the node's other guests have their share
- *   agent  -> quorumChanged        the quorum's endpoints changed; everything else needs a new engine
- *   agent  -> moveQuorum           the other quorum is to be in force; trouble says why it is not
- *   agent  -> force                a person makes this side the owner; what the quorum says to that comes by the next report
- *   agent  -> health               whether this node is fit to run guests, so that the healthier side of a cut pair goes on
- *   agent  -> release              the guest is to run on unprotected: whoever owns it gets leave to run alone, opens its
- *                                  output for good and exits as released; the other side goes on as it is
- *   agent  -> stop                 hand over when a standby is in sync and that is wanted, then leave; answered by exiting
- *   engine -> exiting              the last message, then the process exits
+ *   agent  -> configure            always the first message; identifies this guest's running QEMU, if any
+ *   engine -> guestWanted          its role needs a QEMU; response: guestFound or guestFailed
+ *   engine -> killGuest            its QEMU must be killed; response: guestDied, once it has exited
+ *   engine -> report, transition   transitions as they happen; reports on change, at most once a second, and otherwise
+ *                                  at least every 5 s: an engine that is silent for 30 s is considered hung and killed
+ *   agent  -> totalsWanted         the last report's totals (engine-totals.ts) are too old; response: totals
+ *   engine -> fault, repaired      a fault of this side, each time it is detected, and its repair (faults.ts)
+ *   agent  -> switchover           planned hand-over; response: switchoverAnswered with the same requestId
+ *   agent  -> retuned              the mode, latency limits, detection timeout or recovery settings changed, or a full
+ *                                  resync or a verification of the standby is requested
+ *   engine -> freezeWished         freeze or thaw the guest's file systems (journal/freeze.ts); response: freezeNews
+ *   engine -> groupCutNews         progress of a group's simultaneous recovery points (journal/group-cut.ts)
+ *   agent  -> groupCut             the engine's next step for those points
+ *   agent  -> superseded           another site runs the guest: it is paused on both sides here until that ends
+ *   agent  -> linkShared           the engine's share of link bandwidth among the node's guests
+ *   agent  -> quorumChanged        the quorum's endpoints changed; any other change needs a new engine
+ *   agent  -> moveQuorum           make the other quorum active; an error is reported if that fails
+ *   agent  -> force                a manual override makes this side the owner; the next report has the result
+ *   agent  -> health               the node's health, so that the healthier side of a partitioned pair continues
+ *   agent  -> release              remove protection: the owner gets permission to run alone, opens its output
+ *                                  permanently and exits as released; the other side is unaffected
+ *   agent  -> stop                 hand over if that is requested and a standby is in sync, then exit; response: exiting
+ *   engine -> exiting              the last message before the process exits
  *
- * Death rules: an engine exits at once when its channel closes, for then its agent is gone and the next agent starts a
- * new engine. QEMU dies with neither of them: it is adopted. What it sends stays held while no engine is there.
+ * An engine exits as soon as its channel closes, because its agent is gone and the next agent starts a new engine. QEMU
+ * survives both and is adopted. Its output stays buffered while there is no engine.
  */
 import { type Endpoint, type TlsFiles } from "../../lib/endpoint.ts";
 import { type EngineTotals } from "./engine-totals.ts";
@@ -41,26 +40,30 @@ import { type FreezeUpdate, type FreezeRequest } from "./journal/freeze.ts";
 import { type GroupCutUpdate, type GroupCutStep } from "./journal/group-cut.ts";
 import { type RecoveryOrder } from "./journal/recovery-order.ts";
 
-/** Who makes this side the owner, why and when; `term` is the latest that anybody has reported. */
+/** A request to make this side the owner, with its audit fields; `term` is the latest one reported. */
 export type OverrideOrder = Override;
 
 import { type AvailabilityMode } from "./messages.ts";
 
 export type Link = { readonly name: string; readonly localHost: string; readonly peerHost: string };
 
-/** A disk that is copied. `id` is its name between the engines and in reports, so it is equal on both sides. */
+/** A replicated disk. `id` identifies it between the engines and in reports, so it is the same on both sides. */
 export type DiskAssignment =
   /** On a plain host: `id` is also the QEMU drive or blockdev node-name, `path` a raw image or block device. */
   | { readonly id: string; readonly path: string }
-  /** In a pod: QEMU is asked where the disk of the device with this id is; nodes and paths may differ between the sides. */
+  /**
+   * In a pod: the disk is found by querying QEMU for this device id; block nodes and paths may differ between the sides.
+   */
   | {
       readonly id: string;
       readonly device: string;
-      /** No volume is behind it: the engine may make another file of it, and the standby's takes the primary's size. */
+      /**
+       * An ephemeral disk without a volume: the engine may replace its file, and the standby's is resized to the primary's.
+       */
       readonly isOfPod?: boolean | undefined;
     };
 
-/** How the guest's QEMU comes to be. */
+/** Launch method of the guest's QEMU. */
 export type QemuOrigin =
   /** The agent starts it. Arguments without -S, -incoming and -qmp: the agent adds those. */
   | {
@@ -68,10 +71,10 @@ export type QemuOrigin =
       readonly binary: string;
       readonly args: readonly string[];
     }
-  /** A launcher pod on this node starts it; the agent finds it and waits for one of the shape that is needed. */
+  /** A launcher pod on this node starts it; the agent waits for one that was started in the required role. */
   | {
       readonly tag: "pod";
-      /** The pod's namespace. A QEMU in another namespace is not the guest's, whatever it calls itself. */
+      /** The pod's namespace. A QEMU in another namespace never belongs to the guest, regardless of its name. */
       readonly namespace: string;
     };
 
@@ -79,11 +82,11 @@ export type CheckpointContract = {
   readonly maxAddedLatencyMs: number;
   readonly minIntervalMs: number;
   readonly maxIntervalMs: number;
-  /** The most that copies to the standby may take of links and disks; undefined: as fast as they can. */
+  /** Rate limit of resyncs, for links and disks; undefined: unlimited. */
   readonly resyncMiBPerSecond?: number | undefined;
-  /** How much of its time a guest may be stopped that writes more than the standby takes; undefined: half of it. */
+  /** Maximum share of time that a guest is paused when it writes faster than the standby can follow; default: 50. */
   readonly maxSlowdownPercent?: number | undefined;
-  /** How often the standby is compared with the guest, such as 24h; undefined: when somebody asks. */
+  /** Interval between verifications of the standby, such as 24h; undefined: only on request. */
   readonly verifyEvery?: string | undefined;
 };
 
@@ -116,22 +119,19 @@ export type GuestAssignment = {
   readonly tracker: "auto" | TrackerMethod;
   /** The guest's own quorums, which are used instead of the node's; see quorum-seat.ts. */
   readonly quorums?: Quorums | undefined;
-  /** The guest is to run on unprotected; see `release` above. */
+  /** Protection is being removed; see `release` above. */
   readonly isReleasing?: boolean | undefined;
-  /**
-   * The interfaces over which clients reach the guest here; if undefined, those that the agent was told of. Engines do
-   * not know them.
-   */
+  /** The interfaces through which clients reach the guest; default: the agent's. Not passed to engines. */
   readonly uplinks?: readonly string[] | undefined;
-  /** What all links of this node, and of the peer's, carry together; undefined: nobody has said. Engines do not know it. */
+  /** Total capacity of this node's links and of the peer's; undefined if not configured. Not passed to engines. */
   readonly linkCapacity?: LinkCapacity | undefined;
-  /** When this value changes, the running engine copies everything once more. An engine that starts compares anyway. */
+  /** When this value changes, the running engine performs a full resync. A new engine compares the disks anyway. */
   readonly fullResync?: string | undefined;
   /** When this value changes, the running engine compares the standby with the guest. */
   readonly verify?: string | undefined;
-  /** Where the guest's recovery points go; undefined if none are made. */
+  /** Recovery point settings; undefined if disaster recovery is off. */
   readonly recovery?: RecoveryOrder | undefined;
-  /** Set while the guest migrates from an ordinary instance; engines do not know it. */
+  /** Set while the guest migrates from an ordinary VMI. Not passed to engines. */
   readonly migration?: MigrationOrder | undefined;
   /** The uids of the pods that may have the VM's QEMU. Undefined with an earlier operator: any pod of the namespace may. */
   readonly launcherPods?: readonly string[] | undefined;
@@ -145,45 +145,45 @@ export type EngineConfig = GuestAssignment & {
   readonly stateDirectory: string;
   readonly quorum: readonly Endpoint[];
   readonly tls: TlsFiles;
-  /** JSON lines with what the engine saw and did, for the trace checker; empty when nobody asked for one. */
+  /** Path of the event trace (JSON lines) for the trace checker; empty if tracing is off. */
   readonly traceFile: string;
 };
 
-/** The shape a QEMU was started in. A standby that took over runs on as a primary and keeps `startedAs: "standby"`. */
+/** The role that a QEMU was started in. A standby that took over runs as a primary but keeps `startedAs: "standby"`. */
 export type GuestShape = "primary" | "standby";
 
 /**
- * Whether a QEMU in this run state runs its guest, or was stopped for a while: by somebody, by QEMU because a disk failed, because
- * the guest sleeps, or in the midst of a checkpoint (`save-vm`) whose engine died.
+ * Returns true if the guest is running or temporarily stopped: paused by a user or by a disk error, suspended, or in a
+ * checkpoint (`save-vm`) whose engine died.
  */
 export const hasRunGuest = (runState: string): boolean =>
   ["running", "paused", "io-error", "suspended", "save-vm"].includes(runState);
 
-/** A QEMU of this guest that is alive now. */
+/** A live QEMU process of this guest. */
 export type FoundGuest = {
   readonly pid: number;
-  /** Field 22 of /proc/PID/stat: tells this process from a later one with the same id. Decimal, for it may pass 2^53. */
+  /** Field 22 of /proc/PID/stat, which guards against pid reuse. A decimal string, because it may exceed 2^53. */
   readonly startTime: string;
   /** The path of the QMP socket as the engine sees it. */
   readonly qmpPath: string;
   /** Root of QEMU's mount namespace as seen from the engine: "/" for a QEMU the agent started itself. */
   readonly qemuRoot: string;
-  /** As QEMU sees it: the directory for sockets and pipes that both use, which both may write. */
+  /** The directory for shared sockets and pipes, as QEMU sees it. Writable by QEMU and the engine. */
   readonly sharedDirectory: string;
   readonly startedAs: GuestShape;
 };
 
-// What the engine tells its agent.
+// Messages from the engine to its agent.
 
 export type EngineRole = "starting" | "primary" | "standby" | "fenced";
-/** Somebody paused the guest, or it sleeps. */
+/** The guest was paused by a user, or is suspended. */
 export type GuestState = "Paused" | "Asleep";
-/** `leased`: open for as long as the standby is heard from. */
+/** `leased`: open as long as the standby responds to heartbeats. */
 export type OutputMode = "open" | "held" | "closed" | "leased";
 
 /**
- * Parts of a checkpoint. The guest stands still in all of `pause`; `ship` and `acknowledge` run beside it. `hold` is a stop without a
- * checkpoint: for a copy of its memory, or to slow the guest down.
+ * Phases of a checkpoint. The guest is stopped throughout `pause`; `ship` and `acknowledge` overlap with its execution.
+ * `hold` is a stop without a checkpoint, for a memory copy or for throttling.
  */
 export type CheckpointPhase =
   "hold" | "pause" | "stop" | "mark" | "deviceState" | "scan" | "copy" | "resume" | "ship" | "acknowledge";
@@ -212,7 +212,7 @@ export type CheckpointFigures = {
 
 export type LinkShareFigures = {
   readonly bytesPerSecond: number;
-  /** The guest changes more than that, or did a moment ago, and is slowed down. */
+  /** The guest is throttled because it exceeds that rate, or recently did. */
   readonly isHeldTo: boolean;
 };
 
@@ -220,15 +220,15 @@ export type LinkFigures = {
   readonly name: string;
   readonly alive: boolean;
   readonly rttMs: number | null;
-  /** Whether checkpoints go over it; heartbeats go over every one. */
+  /** True if the link carries checkpoints. All links carry heartbeats. */
   readonly carriesData?: boolean | undefined;
 };
 
-/** One of a guest's quorums as this side sees it. */
+/** One of a guest's quorums as this side sees it. `seat` is its name, and `inForce` marks the active one. */
 export type QuorumSeatFigures = {
   readonly seat: QuorumSeat;
   readonly reachable: boolean;
-  /** The time from a question to its answer; null while the quorum is not reachable. */
+  /** Response time; null while the quorum is unreachable. */
   readonly latencyMs: number | null;
   readonly inForce: boolean;
 };
@@ -243,25 +243,25 @@ export type EngineCondition = {
   readonly message: string;
 };
 
-/** What a comparison of the standby with the guest has found, all of which was at one checkpoint or another. */
+/** Result of comparing the standby with the guest. The parts are compared at different checkpoints. */
 export type VerificationOutcome = {
   /** When the verification ended, ISO 8601. */
   readonly at: string;
-  /** The newest checkpoint at which something was compared. */
+  /** The latest checkpoint at which a part was compared. */
   readonly epoch: number;
   readonly comparedBytes: number;
-  /** How many bytes differed at the standby and were copied again. */
+  /** Bytes that differed on the standby and were copied again. */
   readonly differingBytes: number;
-  /** How many of the differing bytes still differed after they were copied again. */
+  /** Bytes that still differed after they were copied again. */
   readonly leftBytes: number;
-  /** How many bytes could not be judged, because the guest wrote to them all the time. */
+  /** Bytes that could not be compared because the guest kept writing to them. */
   readonly unknownBytes: number;
-  /** The value of `verify` that asked for the verification; absent for a scheduled one. */
+  /** The value of `verify` that requested the verification; absent for a scheduled one. */
   readonly asked?: string | undefined;
 };
 
 export type VerificationReport = {
-  /** The progress of the verification under way, 0 to 100; null while there is none. */
+  /** Progress of the running verification, 0 to 100; null if there is none. */
   readonly percent: number | null;
   /** The last verification that was completed. */
   readonly last?: VerificationOutcome | undefined;
@@ -272,18 +272,18 @@ export type VerificationReport = {
 export type RecoverySourceReport = {
   /** This side sends the guest's recovery points: its agent runs a courier. */
   readonly hasDuty: boolean;
-  /** What is logged or marked and not at the vault yet. */
+  /** Bytes that are logged or marked but not yet in the vault. */
   readonly backlogBytes: number;
-  /** The log took no more, so that blocks are copied from the disks instead. */
+  /** The log overflowed, so blocks are copied from the disks instead. */
   readonly isLogFull: boolean;
 };
 
-/** What the engine knows now. Complete every time: the newest report replaces the one before. */
+/** The engine's full status. Each report replaces the previous one. */
 export type EngineReport = {
   readonly role: EngineRole;
-  /** Why the guest stands still although its engine lets it run; absent while it runs, and where it does not run. */
+  /** The reason for a pause that the engine did not cause; absent while the guest runs, and on the other side. */
   readonly guestState?: GuestState | undefined;
-  /** Tag of the machine's state inside the role, such as `protected` or `holding`. */
+  /** Tag of the state machine's state within the role, such as `protected` or `holding`. */
   readonly state: string;
   readonly term: number;
   readonly epoch: number;
@@ -295,11 +295,11 @@ export type EngineReport = {
   /** The progress of the copy of memory and disks; null while there is none. `secondsLeft` is null while it is unknown. */
   readonly resync: { readonly leftBytes: number; readonly secondsLeft: number | null } | null;
   readonly checkpoint: CheckpointFigures;
-  /** The time from the moment a packet was held to the moment it left. */
+  /** The time that packets spent in the output buffer. */
   readonly addedLatency: DurationFigures;
-  /** What the engine may put on the links; absent while it may use all they carry. */
+  /** The engine's share of link bandwidth; absent while unlimited. */
   readonly linkShare?: LinkShareFigures | undefined;
-  /** The part of its time for which the guest is stopped so that the standby can follow; absent while it is not slowed down. */
+  /** Share of time that the guest is paused so that the standby can keep up; absent while it is not throttled. */
   readonly slowdownPercent?: number | undefined;
   /** Age of the newest state that the standby acknowledged; null while there is none. */
   readonly lagMs: number | null;
@@ -309,21 +309,21 @@ export type EngineReport = {
   readonly peerRevision?: number | undefined;
   readonly quorums?: readonly QuorumSeatFigures[] | undefined;
   readonly tracker: TrackerMethod | "none";
-  /** Why preferred trackers are not in use, each as "method: reason". */
+  /** The preferred trackers that were skipped, each as "method: reason". */
   readonly trackersPassedOver?: readonly string[] | undefined;
   readonly outputMode: OutputMode;
-  /** The last time that a person decided who owns the guest; absent when nobody ever did. */
+  /** The latest manual override of the owner, if any. */
   readonly override?: Override | undefined;
-  /** Takeovers this engine carried out. The agent adds up over restarts. */
+  /** Takeovers by this engine. The agent sums them across restarts. */
   readonly takeoversCount: number;
-  /** Absent where the standby was never compared. */
+  /** Absent if the standby was never verified. */
   readonly verification?: VerificationReport | undefined;
-  /** Absent where no recovery points are made. */
+  /** Absent if disaster recovery is off. */
   readonly recovery?: RecoverySourceReport | undefined;
   readonly conditions: readonly EngineCondition[];
 };
 
-/** A change of state worth a line in the log and an event; `cause` is what the log prints. */
+/** A state transition that is logged and emitted as an event; `cause` is the log text. */
 export type EngineTransition = {
   readonly role: EngineRole;
   readonly from: string;
@@ -334,13 +334,13 @@ export type EngineTransition = {
 };
 
 /**
- * Why an engine leaves, and so what its agent does next:
- * - `fenced`: QEMU is removed, and a moment later a new engine starts (it will be a standby or read the record anew);
- * - `restart`: a new engine at once;
- * - `ended`: the guest shut itself down: QEMU is removed and nothing starts until somebody asks;
- * - `stopped`: the agent asked for it;
- * - `released`: the guest runs on without an engine, its output open for good; nothing starts until protection is asked for;
- * - `failed`: a new engine after the backoff; `message` goes to status.
+ * An engine's exit reason, which determines what its agent does next:
+ * - `fenced`: QEMU is removed, and a new engine starts shortly after (it becomes a standby or rereads the record);
+ * - `restart`: a new engine starts immediately;
+ * - `ended`: the guest shut itself down: QEMU is removed and nothing starts until requested;
+ * - `stopped`: the agent requested the exit;
+ * - `released`: the guest continues without an engine, with open output; nothing starts until protection is requested;
+ * - `failed`: a new engine starts after the backoff; `message` is shown in the status.
  */
 export type EngineExitReason = "fenced" | "restart" | "ended" | "stopped" | "released" | "failed";
 
@@ -348,7 +348,7 @@ export type EngineMessage =
   | {
       readonly tag: "guestWanted";
       readonly as: GuestShape;
-      /** Kill what runs and start anew. */
+      /** Kill any running QEMU and start a new one. */
       readonly fresh: boolean;
     }
   | { readonly tag: "killGuest" }
@@ -367,12 +367,12 @@ export type EngineMessage =
     }
   | { readonly tag: "exiting"; readonly reason: EngineExitReason; readonly message: string };
 
-/** The file in a guest's run directory in which engines keep what they know of its disks. */
+/** The file in a guest's run directory in which engines store disk faults. */
 export const DISK_FAULTS_FILE = "disk-faults.json";
-/** The file in a guest's run directory that says when the standby was last compared, and with what result. */
+/** The file in a guest's run directory with the time and result of the last verification. */
 export const VERIFICATION_FILE = "verification.json";
 
-// What the agent tells an engine.
+// Messages from the agent to an engine.
 
 export type AgentMessage =
   | { readonly tag: "configure"; readonly config: EngineConfig; readonly found: FoundGuest | null }
@@ -387,10 +387,10 @@ export type AgentMessage =
       readonly failover: FailoverTiming;
       readonly fullResync?: string | undefined;
       readonly verify?: string | undefined;
-      /** Undefined: nobody makes recovery points any more. */
+      /** Undefined: recovery points are turned off. */
       readonly recovery?: RecoveryOrder | undefined;
     }
-  /** `by` has started the guest at another site, says its vault; null: that is over, and the guest may run here again. */
+  /** The vault reports that `by` has started the guest at another site; null: the guest may run here again. */
   | {
       readonly tag: "superseded";
       readonly by: string | null;
@@ -400,7 +400,7 @@ export type AgentMessage =
     }
   | { readonly tag: "freezeNews"; readonly news: FreezeUpdate }
   | { readonly tag: "groupCut"; readonly step: GroupCutStep }
-  /** Null: as much as the links carry. */
+  /** Null: unlimited. */
   | { readonly tag: "linkShared"; readonly bytesPerSecond: number | null }
   | { readonly tag: "quorumChanged"; readonly quorum: readonly Endpoint[] }
   | { readonly tag: "moveQuorum"; readonly to: QuorumSeat }
@@ -411,7 +411,8 @@ export type AgentMessage =
   | { readonly tag: "release" }
   | { readonly tag: "stop"; readonly handOver: boolean }
   /**
-   * The guest stays, and the engine leaves once the quorum lets the guest run alone. Left before, a guest of HighAvailability would
-   * be booted at the other side. Sent in place of `stop` if a successor waits, and after it if the hand-over takes too long.
+   * Leaves the guest here; the engine exits once the quorum lets it run alone. After an earlier exit, a
+   * HighAvailability guest would be booted on the other side. Sent instead of `stop` if a successor is waiting, and
+   * after it if the hand-over times out.
    */
   | { readonly tag: "keepGuest" };

@@ -1,4 +1,4 @@
-/** Whether a standby's virtual CPU can continue what the primary's ran. */
+/** vCPU compatibility check between primary and standby. */
 import { isWithinTscTolerance } from "../../lib/tsc.ts";
 import { type CpuLayout } from "./messages.ts";
 

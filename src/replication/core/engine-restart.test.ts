@@ -44,6 +44,6 @@ test.each<{ when: string; end?: Partial<EngineEnd>; failuresBefore?: number; aft
   });
 });
 
-test("a guest that shut itself down rests", () => {
+test("a guest that shut itself down is not restarted", () => {
   expect(decideRestart({ reason: "ended", livedMs: 5 }, freshHistory)).toEqual({ tag: "rest" });
 });

@@ -1,19 +1,18 @@
 /**
- * When to start an engine again after it ended.
+ * Restart policy and backoff for engines.
  *
- * An engine that asks for a fresh start comes back at once, for its guest is without protection until then. One whose guest runs at
- * the other side now (fenced) leaves that guest a moment for its clients, who have waited, before the next copy takes its share of
- * links and processors. One that failed waits: 50 ms the first time, because a crash should cost as little protection
- * as possible, then twice as long each time up to 5 s, so that a lasting fault does not eat the host. A life of 10 s clears
- * the count. An engine that leaves in good order but lives shorter than a second counts as failed: two sides that fence
- * each other for ever must not spin.
+ * An engine that requests a restart gets it immediately, because its guest is unprotected until then. A fenced engine
+ * waits briefly, so that the guest can serve its waiting clients before the resync competes for links and CPUs. A
+ * failed engine backs off: 50 ms at first, to restore protection quickly, then doubling up to 5 s, so that a persistent
+ * fault does not overload the host. An uptime of 10 s resets the count. A clean exit within a second counts as a
+ * failure, so that two sides that keep fencing each other do not spin.
  */
 import { type EngineExitReason } from "./assignment.ts";
 
 export type RestartHistory = { readonly failuresCount: number };
 export const freshHistory: RestartHistory = { failuresCount: 0 };
 
-/** `reason` is undefined when the process ended without a word. */
+/** `reason` is undefined if the process exited without reporting one. */
 export type EngineEnd = { readonly reason: EngineExitReason | undefined; readonly livedMs: number };
 
 export type RestartDecision =

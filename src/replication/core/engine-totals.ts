@@ -1,14 +1,14 @@
-/** What only an engine can know of the layers below its guest. Its agent adds what the kernel knows, and answers `GET /figures`. */
+/** Cumulative counters that only the engine can measure. The agent adds the kernel's and serves them at `GET /figures`. */
 
-/** Totals answer a request for figures until they are so old: a little longer than from one report of an engine to its next. */
+/** Maximum age of cached totals: slightly longer than the interval between engine reports. */
 export const TOTALS_AGE_MS_MAX = 1_250;
-/** The statistics of a balloon answer a request for so long. No rule of the monitor needs them, and reading them wakes QEMU. */
+/** Maximum age of cached balloon statistics. No monitoring rule needs them, and reading them wakes QEMU. */
 export const BALLOON_AGE_MS_MAX = 300_000;
 
-/** How often something happened, and how long that took together. */
+/** The count and total duration of an operation. */
 export type TimeTotal = { readonly count: number; readonly ms: number };
 
-/** What the guest's balloon driver told last; a figure that the driver does not know is absent. */
+/** The latest statistics from the guest's balloon driver; values that it does not report are absent. */
 export type BalloonStatistics = {
   readonly availableBytes?: number | undefined;
   /** Since the guest's kernel booted. */
@@ -19,12 +19,12 @@ export type BalloonStatistics = {
 export type QemuThreads = { readonly pid: number; readonly startTime: string; readonly vcpuThreads: readonly number[] };
 
 export type EngineTotals = {
-  /** Changes whenever a total begins anew: with another engine, with another QEMU, and when a QEMU that waited runs the guest. */
+  /** Changes whenever the totals reset: with a new engine, a new QEMU, or the activation of a standby's QEMU. */
   readonly instance: string;
-  /** For how long after their sending these totals answer a request for figures; after that the agent asks the engine. */
+  /** The time after sending for which the agent may serve these totals before it queries the engine again. */
   readonly freshForMs: number;
   readonly qemu?: QemuThreads | undefined;
-  /** Where the guest runs, its reads, writes and flushes; at a standby, the engine's writes and syncs. */
+  /** On a primary, the guest's reads, writes and flushes; on a standby, the engine's writes and syncs. */
   readonly disks?: readonly (TimeTotal & { readonly id: string })[] | undefined;
   readonly hold?: TimeTotal | undefined;
   readonly packetsCount?: number | undefined;

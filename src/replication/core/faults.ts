@@ -1,14 +1,14 @@
 /**
- * Faults, as engines and agents name them: what failed (the component), how (the code), and a sentence for people.
+ * Faults reported by engines and agents: a component, a code and a human-readable message.
  *
- * Whoever sees a fault says so each time; that the tenth word is about the same fault as the first is for the records to find
- * out (fault-log.ts). A fault is over when its code's entry in fault-catalogue.ts says so: by itself,
- * once the side works or is in sync again, or when whoever saw it says that it is repaired.
+ * A fault is reported each time it is detected, and fault-log.ts deduplicates the reports. Its entry in
+ * fault-catalogue.ts defines when it clears: automatically, once the side works or is in sync again, or when its
+ * reporter sends a repair.
  */
 
-/** Part of a side of a guest, on the node that is named beside it; after the stroke the name that an assignment gives it. */
+/** A component of one side of a guest. The name after the slash comes from the assignment. */
 export type FaultComponent =
-  /** The node itself, or every way to it: from outside these look alike. */
+  /** The node itself or all network paths to it, which are indistinguishable from outside. */
   | "host"
   | "agent"
   | "engine"
@@ -20,35 +20,35 @@ export type FaultComponent =
   | `uplink/${string}`;
 
 export type FaultCode =
-  /** host: its agent fell silent on every link at once, without a word. */
+  /** host: its agent unexpectedly stopped responding on all links at once. */
   | "HostSilent"
-  /** host: Kubernetes holds the node for lost, or it is gone. */
+  /** host: the node is NotReady or was deleted. */
   | "NodeAway"
-  /** agent: it ended, and did not come back for longer than a restart takes. */
+  /** agent: it exited and stayed down for longer than a restart takes. */
   | "AgentSilent"
-  /** engine: it ended without being asked, or hung. */
+  /** engine: it exited unexpectedly, or hung. */
   | "EngineFailed"
-  /** qemu: it ended, or its monitor did, and nobody had asked for it. */
+  /** qemu: it exited, or its monitor closed, unexpectedly. */
   | "QemuDied"
-  /** devices: somebody plugged one into the guest, or took one out, that its other side has not or still has. */
+  /** devices: a device was hot-plugged or unplugged, so the two sides differ. */
   | "DevicesChanged"
-  /** disk: an error of the volume below it. */
+  /** disk: its volume returned an error. */
   | "DiskFailed"
-  /** disk: the volume below it has no room left. */
+  /** disk: its volume is out of space. */
   | "DiskFull"
-  /** disk: the volume answers far slower than it used to. */
+  /** disk: its volume responds much more slowly than before. */
   | "DiskSlow"
-  /** memory, disk: a standby's was not what the guest had there, with nothing that could have caused it. */
+  /** memory, disk: the standby's content differed from the guest's for no known reason. */
   | "StandbyDiffers"
-  /** link: nothing comes over it while another link to the same peer works. */
+  /** link: it receives nothing while another link to the same peer works. */
   | "LinkDown"
-  /** uplink: the node has no way to the guest's clients. */
+  /** uplink: the node has no network path to the guest's clients. */
   | "UplinkDown";
 
 export type Fault = {
   readonly component: FaultComponent;
   readonly code: FaultCode;
-  /** What was seen, in words that stay the same while the fault does; the remedy is the catalogue's. */
+  /** The symptom. The text must be stable while the fault lasts; the fix comes from the catalogue. */
   readonly message: string;
   /** The node of the component, if that is not the node that reports the fault. */
   readonly node?: string | undefined;

@@ -14,7 +14,7 @@ function decodeOne(chunks: readonly Uint8Array[]): frames.Frame {
   return found[0] as frames.Frame;
 }
 
-test("what was encoded comes out again, however the stream is cut", () => {
+test("frames round-trip however the stream is chunked", () => {
   const sizes = fc.array(fc.oneof(fc.integer({ min: 1, max: 40 }), fc.integer({ min: 1, max: 70_000 })), {
     minLength: 1,
   });
@@ -27,7 +27,7 @@ test("what was encoded comes out again, however the stream is cut", () => {
   fc.assert(property, { numRuns: 300 });
 });
 
-test("a frame is there with its last byte and not before", () => {
+test("a frame is returned exactly when its last byte arrives", () => {
   for (const parts of [bulkEnd, frames.encodeDiskWrite(1, 0, 0, new Uint8Array(50))]) {
     const bytes = joinParts(parts);
     const decoder = new FrameDecoder();
@@ -36,7 +36,7 @@ test("a frame is there with its last byte and not before", () => {
   }
 });
 
-test("frames stay as they are when later chunks come", () => {
+test("later chunks do not modify returned frames", () => {
   const writes = [1, 2, 3].map((value) => frames.encodeDiskWrite(1, 0, 0, new Uint8Array(3000).fill(value)));
   const decoder = new FrameDecoder();
   const found = cutChunks(joinParts(writes.flat()), [1000]).flatMap((chunk) => decoder.push(chunk));
@@ -60,7 +60,7 @@ test("a small payload does not keep a large chunk in memory", () => {
   expect(frame.tag === "diskWrite" && frame.data).toEqual(new Uint8Array(512).fill(5));
 });
 
-test("a payload in pieces gets memory for itself, once", () => {
+test("a fragmented payload is allocated once", () => {
   const bytes = joinParts(frames.encodePages(1, page(8), new Uint8Array(8 * 4096).fill(6)));
   const frame = decodeOne(cutChunks(bytes, [16384]));
   expect(frame.tag === "pages" && frame.data.buffer.byteLength).toBe(bytes.length - frames.HEADER_BYTES);
@@ -75,7 +75,7 @@ test("run tables at odd addresses are read", () => {
   expect(frame).toMatchObject({ starts: Uint32Array.of(3), counts: Uint32Array.of(1) });
 });
 
-test("a Buffer goes in, plain arrays come out", () => {
+test("a Buffer is decoded to plain arrays", () => {
   const frame = decodeOne([Buffer.concat(frames.encodeDiskWrite(1, 0, 0, new Uint8Array(4096)))]);
   expect(frame.tag === "diskWrite" && Buffer.isBuffer(frame.data)).toBe(false);
 });
@@ -86,7 +86,7 @@ test("after the first bad byte nothing is decoded any more", () => {
   expect(() => decoder.push(joinParts(bulkEnd))).toThrow(expect.objectContaining({ name: "BadMagic" }));
 });
 
-test("another version is named beside our own", () => {
+test("a version mismatch names both versions", () => {
   const bytes = joinParts(bulkEnd);
   bytes[2] = 9;
   const detail = { code: "UnsupportedVersion", theirs: 9, ours: 4 };
@@ -94,7 +94,7 @@ test("another version is named beside our own", () => {
   expect(() => new FrameDecoder().push(bytes)).toThrow(failureWith("UnsupportedVersion", "9", "4"));
 });
 
-test("a chunk of which nothing is kept is freed, one that is part of something else is not", () => {
+test("an unreferenced chunk is freed unless it is a view of a larger buffer", () => {
   const decoder = new FrameDecoder();
   const data = new Uint8Array(4096).fill(7);
   const bytes = joinParts(frames.encodePages(0, page(1), data));

@@ -1,15 +1,15 @@
 /**
- * Cuts a stream of bytes into the frames of frames.ts.
+ * Stream decoder for the frames of frames.ts.
  *
- * Every length is checked against the limit of its type before anything is allocated for it. The first bytes that are no
- * frame throw a Failure, and every later push throws the same one: a stream that lost its place never finds it again. The
- * frames before them in the same chunk are lost as well, as a sender must expect of whatever has not been answered.
+ * Every length is checked against its type's limit before allocation. Invalid bytes throw a Failure, and every later
+ * push throws the same one, because the stream cannot be resynchronized. Earlier frames in the same chunk are lost too,
+ * which a sender must expect for anything unacknowledged.
  *
- * Payloads of frames that were returned are valid for ever, for the standby keeps them until their epoch is applied. So
- * the decoder takes over the chunks: a payload that lies whole in a chunk and makes up most of its memory is a view of
- * it, any other is copied, once, into memory of its own. Views of less would pin it: a disk write of 512 bytes would cost
- * the 64 KiB of the read it came with. A chunk that was copied whole is freed at once: a GiB comes in 65,536 of them, and to leave
- * them to the garbage collector takes a quarter of the processor time that receiving does.
+ * Returned payloads stay valid indefinitely, because the standby retains them until their epoch is applied. The decoder
+ * therefore owns the chunks: a payload that lies within one chunk and fills most of it is a view, and any other is
+ * copied once. A smaller view would pin the chunk: a 512-byte disk write would retain a 64 KiB read. A fully copied
+ * chunk is freed immediately: a GiB arrives in 65,536 of them, and garbage-collecting them takes a quarter of the CPU
+ * time of receiving.
  */
 import { present } from "../../lib/assert.ts";
 import { countSetBits } from "../../lib/bits.ts";
@@ -44,7 +44,7 @@ type Header = {
   readonly length: number;
 };
 
-/** A payload with its place in memory; `owned` when the memory is the payload's alone. */
+/** A payload and its memory; `owned` if that memory is not shared. */
 type Payload = {
   readonly header: Header;
   readonly bytes: Uint8Array;
@@ -53,10 +53,10 @@ type Payload = {
 };
 
 export class FrameDecoder {
-  /** A header that came in pieces. */
+  /** Buffer for a header that spans chunks. */
   readonly #head = new Uint8Array(HEADER_BYTES);
   #headFilled = 0;
-  /** A payload that comes in pieces. */
+  /** State of a payload that spans chunks. */
   #header: Header | undefined;
   #payload = NOTHING;
   #payloadFilled = 0;
@@ -64,8 +64,8 @@ export class FrameDecoder {
   readonly #allocate: (bytes: number) => Uint8Array<ArrayBuffer>;
 
   /**
-   * `allocate` gives the memory of payloads that come in pieces, exactly as long as asked for, a part of something larger or not. It
-   * need not be zeroed, every byte of it is written.
+   * `allocate` provides memory for payloads that span chunks. It must return exactly the requested length, possibly as
+   * a view of a larger buffer, and need not zero it.
    */
   constructor(allocate: (bytes: number) => Uint8Array<ArrayBuffer> = (bytes) => new Uint8Array(bytes)) {
     this.#allocate = allocate;
@@ -123,7 +123,7 @@ export class FrameDecoder {
     }
   }
 
-  /** Copies what belongs into the header and returns where the rest begins. */
+  /** Copies header bytes and returns the offset of the rest. */
   #fillHead(chunk: Uint8Array, at: number): number {
     const end = Math.min(chunk.length, at + HEADER_BYTES - this.#headFilled);
     this.#head.set(chunk.subarray(at, end), this.#headFilled);
@@ -131,7 +131,7 @@ export class FrameDecoder {
     return end;
   }
 
-  /** Copies what belongs into the payload, adds the frame once it is whole, and returns where the rest begins. */
+  /** Copies payload bytes, adds the frame once it is complete, and returns the offset of the rest. */
   #fillPayload(chunk: Uint8Array, at: number, frames: Frame[]): number {
     const payload = this.#payload;
     const end = Math.min(chunk.length, at + payload.length - this.#payloadFilled);
@@ -169,7 +169,7 @@ function decodeHeader(view: DataView, at: number): Header {
   }
   const theirs = view.getUint8(at + 2);
   if (theirs !== PROTOCOL_VERSION) {
-    const says = `the peer speaks protocol version ${theirs}, this side ${PROTOCOL_VERSION}: run the same release of Twinrun on both nodes`;
+    const says = `the peer speaks protocol version ${theirs}, this replica ${PROTOCOL_VERSION}: run the same release of Twinrun on both nodes`;
     throw new FrameFailure({ code: "UnsupportedVersion", theirs, ours: PROTOCOL_VERSION }, says);
   }
   const type = view.getUint8(at + 3);
@@ -366,7 +366,7 @@ function decodeStateDelta(payload: Payload): Frame {
   const masks = readTable(payload, 4, maskCount);
   const blocksOfLast = Math.ceil(rawBytes / WIRE_BLOCK_BYTES) - 32 * (maskCount - 1);
   if (blocksOfLast < 32 && (masks[maskCount - 1] ?? 0) >>> blocksOfLast !== 0) {
-    throw bad(tag, "a block behind the end");
+    throw bad(tag, "a block past the end");
   }
   checkBlocks(tag, masks, length - dataAt);
   return { tag: "stateDelta", epoch, payloadBytes: length, rawBytes, masks, data: keep(payload, dataAt) };
@@ -395,7 +395,7 @@ function decodeVerifyHashes(payload: Payload): Frame {
 
 function decodeRecoveryPoint({ header, bytes }: Payload): Frame {
   if (bytes.some((byte) => byte <= 0x20 || byte >= 0x7f)) {
-    throw bad(header.tag, "an id of other characters");
+    throw bad(header.tag, "invalid characters in the id");
   }
   return { tag: "recoveryPoint", epoch: header.epoch, id: String.fromCharCode(...bytes) };
 }
@@ -404,7 +404,7 @@ function decodeGuestFreeze({ header, bytes }: Payload): Frame {
   const { epoch } = header;
   const tag = FREEZE_WORDS[bytes[0] ?? FREEZE_WORDS.length];
   if (tag === undefined) {
-    throw bad(header.tag, "a word that nobody knows");
+    throw bad(header.tag, "an unknown freeze message");
   }
   const why = new TextDecoder().decode(bytes.subarray(1));
   return { tag: "guestFreeze", word: tag === "thawed" ? { tag, epoch, why } : { tag, epoch } };
@@ -417,7 +417,7 @@ function checkBlocks(tag: FrameTag, masks: Uint32Array, bytes: number): void {
   }
 }
 
-/** The payload from `from` on, in memory that nothing else needs. */
+/** Returns the payload from offset `from`, in unshared memory. */
 function keep({ bytes, owned }: Payload, from: number): Uint8Array {
   return owned ? bytes.subarray(from) : bytes.slice(from);
 }
@@ -427,7 +427,7 @@ function readRuns(payload: Payload, tableAt: number, runCount: number): RunTable
   return { starts: table.subarray(0, runCount), counts: table.subarray(runCount) };
 }
 
-/** `count` numbers of 32 bits, in memory that nothing else needs. */
+/** Returns `count` 32-bit numbers, in unshared memory. */
 function readTable({ bytes, owned }: Payload, tableAt: number, count: number): Uint32Array {
   const at = bytes.byteOffset + tableAt;
   return owned && at % 4 === 0
@@ -448,12 +448,12 @@ function countPages({ starts, counts }: RunTable, tag: FrameTag): number {
   return pages;
 }
 
-/** The disk's number, with the zero bytes that fill the field up to `bytes`. */
+/** Reads the disk number and checks that the field is zero-padded to `bytes`. */
 function readDisk({ header, view }: Payload, bytes: 4 | 8): number {
   const filled = view.getUint32(0, true);
   const rest = bytes === 8 ? view.getUint32(4, true) : 0;
   if (filled > 0xff || rest !== 0) {
-    throw bad(header.tag, "filling that is not zero");
+    throw bad(header.tag, "non-zero padding");
   }
   return filled;
 }

@@ -9,7 +9,7 @@ const runs = (starts: number[], counts: number[]): frames.RunTable => ({
   counts: Uint32Array.from(counts),
 });
 
-/** The format byte by byte: whoever has to change a row has changed the protocol and raises PROTOCOL_VERSION. */
+/** The exact wire format. Changing a row changes the protocol and requires a new PROTOCOL_VERSION. */
 test.each<{ what: string; parts: frames.FrameParts; are: string }>([
   {
     what: "a message",
@@ -111,7 +111,7 @@ test("bytes of an epoch are counted without headers", () => {
   expect(frames.payloadBytesOf(frames.encodeDiskWrite(1, 0, 0, new Uint8Array(100)))).toBe(116);
 });
 
-describe("a sender that would be refused dies instead", () => {
+describe("the encoder asserts instead of sending an invalid frame", () => {
   const page = new Uint8Array(4096);
   const many = frames.PAGES_PER_FRAME_MAX + 1;
   test.each<[string, () => unknown]>([

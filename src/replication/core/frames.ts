@@ -1,5 +1,5 @@
 /**
- * The bytes between the engines of a guest: format, limits and encoders. frame-decoder.ts reads them.
+ * Wire format between a guest's engines, with its limits and encoders. The decoder is in frame-decoder.ts.
  *
  * A connection carries frames one after another in both directions; a frame is a header and its payload. All numbers
  * are unsigned and little-endian.
@@ -8,49 +8,49 @@
  *        0     2  magic, the letters "TW"
  *        2     1  PROTOCOL_VERSION; any other number ends the connection
  *        3     1  type, see below
- *        4     2  flags; bit 0, of pages only: the data is one zstd frame and `rawBytes` is there; all others 0
+ *        4     2  flags; bit 0, of pages only: the data is one zstd frame and `rawBytes` is present; all others 0
  *        6     2  bits 32..47 of the epoch
  *        8     4  bits 0..31 of the epoch
  *       12     4  length of the payload in bytes
  *
  *   type                epoch  payload
- *    1 message              0  JSON of a {@link Message}, UTF-8, as message-codec.ts has it
+ *    1 message              0  JSON of a {@link Message}, UTF-8, see message-codec.ts
  *    2 pages             >= 0  u32 runCount, [u32 rawBytes,] u32 starts[runCount], u32 counts[runCount], page bytes
  *    3 zeroPages         >= 0  u32 runCount, u32 starts[runCount], u32 counts[runCount]
  *    4 diskWrite         >= 0  u8 disk, 7 zero bytes, u64 offset, data
  *    5 diskZero          >= 0  u8 disk, 7 zero bytes, u64 offset, u64 bytes
  *    6 deviceState        > 0  data
  *    7 epochEnd           > 0  u32 pageCount, u32 diskRecords, u64 bytes, u32 deviceStateBytes
- *    8 diskHashes           0  u8 disk, 3 zero bytes, u32 firstGranule, u32 count, 16 bytes a granule   (from the standby)
+ *    8 diskHashes           0  u8 disk, 3 zero bytes, u32 firstGranule, u32 count, 16 bytes per granule (from the standby)
  *    9 diskHashesWanted     0  u8 disk, 3 zero bytes, u32 granuleBytes
  *   10 diskHashesEnd        0  u8 disk, 3 zero bytes                                                    (from the standby)
  *   11 bulkEnd              0  nothing; no engine sends it, and the number stays reserved
- *   12 pageDeltas         > 0  u32 pageCount, u32 pages[pageCount], u64 masks[pageCount], 64 bytes a bit that is set
- *   13 stateDelta         > 0  u32 rawBytes, u32 masks[ceil(rawBytes / 2048)], 64 bytes a bit that is set
+ *   12 pageDeltas         > 0  u32 pageCount, u32 pages[pageCount], u64 masks[pageCount], 64 bytes per set bit
+ *   13 stateDelta         > 0  u32 rawBytes, u32 masks[ceil(rawBytes / 2048)], 64 bytes per set bit
  *   14 verifyWanted       > 0  u32 area, u64 offset, u64 bytes                              (revision 1)
- *   15 verifyHashes       > 0  u32 area, u64 offset, 16 bytes a unit                        (revision 1, from the standby)
+ *   15 verifyHashes       > 0  u32 area, u64 offset, 16 bytes per unit                      (revision 1, from the standby)
  *   16 recoveryPoint      > 0  the id of a point that the vault has, ASCII                 (revision 3)
- *   17 guestFreeze       >= 0  u8 place of the word in FREEZE_WORDS, text in UTF-8          (revision 4)
+ *   17 guestFreeze       >= 0  u8 index into `FREEZE_WORDS`, text in UTF-8                  (revision 4)
  *
  * The epoch is the one whose state the frame is part of; 0 is the bulk copy before the first. 32 bits would be used up
  * within a year at 200 checkpoints a second. A run is `counts[i]` guest pages from global page number `starts[i]`; page
- * bytes stand in the order of the runs, 4096 each. Runs may overlap: what stands later in the stream wins. A delta is
- * against what the stream held of the same page, or of the device state, before it: bit i of a mask (the lowest is 0) says
- * that the i-th block of 64 bytes is there anew; blocks stand in the order of their bits. Device state has `rawBytes` as
- * before; its last block is filled up with anything. `bytes` of
- * epochEnd is the sum of the payload lengths of the epoch's other frames, so that a standby notices a frame that its
- * primary never sent. What is not described here is an error; there is no skipping of what is unknown.
+ * bytes follow in the order of the runs, 4096 each. Runs may overlap: later data in the stream wins. A delta is
+ * relative to the stream's previous content of that page or of the device state: bit i of a mask (the lowest is 0) means
+ * that the i-th block of 64 bytes is included; blocks follow in the order of their bits. Device state has `rawBytes` as
+ * before; its last block is padded with arbitrary bytes. `bytes` of
+ * epochEnd is the sum of the payload lengths of the epoch's other frames, so that a standby detects a frame that its
+ * primary never sent. Anything not described here is an error; unknown data is never skipped.
  *
- * verifyWanted asks what the standby holds at that epoch, and is no part of it. Area 0 is the memory, all pages end to end, in
- * units of a page; area n is disk n - 1, in units of 64 KiB. The answer begins at the same place and has as many hashes as there
- * was time for before a later epoch changed the rest; one at least. Frames of a revision (revision.ts) go only to a peer that
- * knows it.
+ * verifyWanted requests hashes of the standby's state at that epoch, and is not part of it. Area 0 is all memory pages, in
+ * units of a page; area n is disk n - 1, in units of 64 KiB. The response starts at the same offset and has as many hashes as there
+ * was time for before a later epoch changed the rest; at least one. Frames of a revision (revision.ts) go only to a peer that
+ * supports it.
  *
- * recoveryPoint: the vault has a whole point of what the disks hold at the end of that epoch. It goes either way, and is no part of
- * the epoch either; replication/engine/journal/sender-role.ts says what follows from it.
+ * recoveryPoint: the vault has a complete point of the disks at the end of that epoch. Either side sends it. It is not part of
+ * the epoch either; replication/engine/journal/sender-role.ts describes its effect.
  * A standby also sends it before the vault has confirmed the point, with "?" in front of the id.
  *
- * guestFreeze: the guest's file systems are frozen for a recovery point; replication/core/journal/freeze.ts says who says what.
+ * guestFreeze: the guest's file systems are frozen for a recovery point; replication/core/journal/freeze.ts has the protocol.
  */
 import { assert } from "../../lib/assert.ts";
 import { countSetBits } from "../../lib/bits.ts";
@@ -66,7 +66,7 @@ export const FLAG_COMPRESSED = 1;
 export const WIRE_PAGE_BYTES = 4096;
 /** The unit of a delta: a cache line. */
 export const WIRE_BLOCK_BYTES = 64;
-/** Bytes that one 32-bit mask of a stateDelta speaks of. */
+/** Bytes covered by one 32-bit mask of a stateDelta. */
 export const STATE_MASK_BYTES = 32 * WIRE_BLOCK_BYTES;
 export const DISK_HASH_BYTES = 16;
 
@@ -160,7 +160,7 @@ export type EpochTotals = {
   readonly diskRecords: number;
   /** Sum of `payloadBytes` of the epoch's frames without epochEnd. */
   readonly bytes: number;
-  /** The size of the whole device state, also if only a delta of it was sent. */
+  /** The size of the full device state, even if only a delta was sent. */
   readonly deviceStateBytes: number;
 };
 
@@ -170,11 +170,11 @@ export type PageDeltas = { readonly pages: Uint32Array; readonly masks: Uint32Ar
 /** Changed blocks of a device state of `rawBytes` bytes. */
 export type StateDelta = { readonly rawBytes: number; readonly masks: Uint32Array; readonly data: Uint8Array };
 
-/** What is verified: the guest's memory, or one of its disks ({@link areaOfDisk}). */
+/** Verification areas: the guest's memory, or one of its disks ({@link areaOfDisk}). */
 export const MEMORY_AREA = 0;
 export const WIRE_GRANULE_BYTES = 64 * 1024;
 export const areaOfDisk = (disk: number): number => disk + 1;
-/** How many bytes of an area one hash of a verification covers. The last hash of a disk may cover fewer. */
+/** Bytes covered by one verification hash. The last hash of a disk may cover fewer. */
 export const verifiedUnitBytes = (area: number): number =>
   area === MEMORY_AREA ? WIRE_PAGE_BYTES : WIRE_GRANULE_BYTES;
 
@@ -232,22 +232,22 @@ export type Frame =
   | { readonly tag: "guestFreeze"; readonly word: FreezeWord };
 
 export type FrameFailureDetail =
-  /** Not our protocol at all, or a stream that lost its place. */
+  /** A different protocol, or a desynchronized stream. */
   | { readonly code: "BadMagic"; readonly found: number }
   | { readonly code: "UnsupportedVersion"; readonly theirs: number; readonly ours: number }
   | { readonly code: "UnknownFrame"; readonly type: number }
   | { readonly code: "FrameTooLong"; readonly frame: FrameTag; readonly bytes: number; readonly limitBytes: number }
   | { readonly code: "BadFrame"; readonly frame: FrameTag; readonly problem: string };
 
-/** Bytes that are no frame. (A message frame whose JSON is wrong is a MessageFailure.) */
+/** An invalid frame. (A message frame with invalid JSON is a MessageFailure.) */
 export class FrameFailure extends Failure<FrameFailureDetail> {}
 
-/** Arrays to be sent one after another. Data of the caller is in them uncopied: it must not change until it was sent. */
+/** Arrays to be sent in order. They reference the caller's data, which must not change until it is sent. */
 export type FrameParts = readonly Uint8Array[];
 
 export const EPOCH_MAX = 2 ** 48 - 1;
 
-/** What epochEnd counts as bytes of a frame: its length without the header. */
+/** Returns a frame's length without the header, as epochEnd counts it. */
 export function payloadBytesOf(parts: FrameParts): number {
   let bytes = -HEADER_BYTES;
   for (const part of parts) {
@@ -415,7 +415,7 @@ type Head = {
   readonly compressed?: boolean;
 };
 
-/** An array with the header written and room for the body. A length over the limit is a bug of the caller. */
+/** Returns an array with the header and space for the body. A length over the limit is a bug in the caller. */
 function encodeHead({ tag, epoch, bodyBytes, data, compressed = false }: Head): Uint8Array {
   const length = bodyBytes + (data?.byteLength ?? 0);
   const { minBytes, maxBytes } = PAYLOAD_LIMITS[tag];
@@ -434,12 +434,12 @@ function encodeHead({ tag, epoch, bodyBytes, data, compressed = false }: Head): 
   return head;
 }
 
-/** Writes the count and the table, and returns how many pages it names. */
+/** Writes the count and the table, and returns the number of pages. */
 function writeRuns(head: Uint8Array, tableAt: number, { starts, counts }: RunTable): number {
   const runCount = starts.length;
   assert(counts.length === runCount, "starts and counts belong together");
   viewOf(head).setUint32(HEADER_BYTES, runCount, true);
-  // Typed arrays have the byte order of the processor; Node runs on little-endian ones only.
+  // Typed arrays use the CPU's byte order; only little-endian hosts are supported.
   const table = new Uint32Array(head.buffer, HEADER_BYTES + tableAt, 2 * runCount);
   table.set(starts);
   table.set(counts, runCount);

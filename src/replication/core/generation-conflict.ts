@@ -1,8 +1,9 @@
 /**
- * What a replica does while the quorum's record is behind its generation (generation.ts).
+ * Conflict handling for a replica whose generation is ahead of the quorum's record (generation.ts).
  *
- * It treats the quorum as unreachable: a VM that runs continues, and nothing boots or fails over. The peer may not know that it is
- * stale, and boot its old disks. So a replica that has no session listens for the peer, and its refusal pauses that VM.
+ * The replica treats the quorum as unreachable: a running VM continues, and nothing boots or fails over. The peer may
+ * not know that it is stale, and boot its old disks. So a replica without a session listens for the peer, and its
+ * refusal pauses that VM.
  */
 import { describeGeneration, findPeerConflict, findRecordConflict } from "./generation.ts";
 import { type Message, type RefusalCode } from "./messages.ts";
@@ -17,7 +18,7 @@ export function screenRecord(draft: Draft, event: SideEvent): SideEvent {
   if (event.tag === "recordRead") {
     return acceptRecord(draft, event.record) ? event : { tag: "recordUnread" };
   }
-  // The answer to an abandoned request may be older than the generation, although the quorum has lost nothing.
+  // The response to an abandoned request may be older than the generation, although the quorum has lost nothing.
   if (event.tag !== "quorumAnswered" || event.requestId !== draft.side.ask?.request.requestId) {
     return event;
   }
@@ -67,7 +68,7 @@ export function decideGenerationRefusal(
   return code && { code, message };
 }
 
-/** Answers the peer's hello on a replica that listens only because of a conflict. */
+/** Responds to the peer's hello on a replica that listens only because of a conflict. */
 export function refuseDuringConflict(draft: Draft, link: string, hello: Hello): Draft {
   const { node, generation } = draft.side;
   const { code, message } = decideGenerationRefusal(draft.side, hello) ?? {

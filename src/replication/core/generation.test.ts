@@ -8,7 +8,7 @@ import { fitMessage } from "./revision.ts";
 import { type Side, type Step } from "./side-state.ts";
 import { step } from "./side.ts";
 
-/** Of node a, in term 2 at version 4. */
+/** The generation of node a, in term 2 at version 4. */
 const owner: Generation = { ...advanceAsOwner(undefined, record), termStartVersion: 3, syncedVersion: 4 };
 const standby: Generation = { ...owner, isOwner: false };
 const override = { who: "ann", why: "restored", at: "2026-03-01T10:00:00Z", term: 2 };

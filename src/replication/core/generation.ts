@@ -54,7 +54,9 @@ export function findRecordConflict(
   return continues || overrideTermOf(record) > own.overrideTerm ? undefined : "Outdated";
 }
 
-/** Why the primary must not overwrite this replica. A restored record can catch up with a replica, so checking it is not enough. */
+/**
+ * Finds a conflict that forbids overwriting this replica. Checking the record is not enough: a restored one can catch up.
+ */
 export function findPeerConflict(own: Generation, primary: Generation): PeerConflict | undefined {
   if (primary.overrideTerm > own.overrideTerm) {
     return undefined;

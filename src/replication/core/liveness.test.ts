@@ -3,7 +3,7 @@ import { addLink, type Liveness, noteHeard, noteHeartbeat, silenceInMs, stepLive
 
 const limits = { heartbeatMs: 60, silenceMs: 400 };
 
-test("a link is given up after its silence, and not before the time that was told", () => {
+test("a silent link times out, and not before the predicted time", () => {
   const opened = stepLiveness(addLink(addLink({}, "r0", 1_000), "r1", 1_000), 1_000, limits);
   expect(opened.actions.map(({ tag }) => tag)).toEqual(["sendHeartbeat", "sendHeartbeat"]);
   const liveness = noteHeard(opened.liveness, "r1", 1_070);
@@ -19,7 +19,7 @@ test("a link is given up after its silence, and not before the time that was tol
 
 type Heartbeat = Parameters<typeof noteHeartbeat>[2];
 
-/** Two sides whose heartbeats cross, and what the first takes for the round trip after a while. */
+/** Simulates two sides that exchange heartbeats, and returns the first one's round-trip estimate. */
 function measure(heartbeatMs: number, wayMs: number, encode: (sent: Heartbeat) => Heartbeat): number | null {
   const sides: [Liveness, Liveness] = [addLink({}, "r0", 0), addLink({}, "r0", 0)];
   const underWay: { readonly to: 0 | 1; readonly atMs: number; readonly heartbeat: Heartbeat }[] = [];
@@ -28,7 +28,7 @@ function measure(heartbeatMs: number, wayMs: number, encode: (sent: Heartbeat) =
       sides[to] = noteHeartbeat(sides[to], "r0", heartbeat, nowMs);
     }
     for (const from of [0, 1] as const) {
-      // The second begins a third of an interval later, and stays so.
+      // The second side is offset by a third of an interval.
       const isDue = (nowMs - from * Math.floor(heartbeatMs / 3)) % heartbeatMs === 0;
       const step = isDue ? stepLiveness(sides[from], nowMs, { heartbeatMs: 0, silenceMs: Infinity }) : undefined;
       sides[from] = step?.liveness ?? sides[from];
@@ -53,6 +53,6 @@ test.each([
   },
 );
 
-test("of a peer that does not say how long it waited nothing is said", () => {
+test("the round trip is unknown if the peer does not report its wait", () => {
   expect(measure(71, 0.5, ({ sequence, echo }) => ({ sequence, echo }))).toBeNull();
 });

@@ -1,11 +1,11 @@
 /**
- * Heartbeats over every replication link: who is still there, and how far away.
+ * Heartbeat failure detector and round-trip estimate for the replication links.
  *
- * Each side sends a heartbeat on each link every `heartbeatMs`, with the sequence number it last heard on that link as an
- * echo, and with how long that number has waited for it: the time between sending a number and hearing it back, less that
- * wait, is the round trip. A busy process answers late, so the lowest of the last few counts. Any frame at all is a sign of
- * life. A link silent for longer than the limit is given up: the shell closes it and tells the machine `linkDown` by
- * "silent". Pure; the shell brings the time.
+ * Each side sends a heartbeat on each link every `heartbeatMs`. It echoes the last sequence number received on that
+ * link, and reports how long ago that arrived. The round trip is the time from sending a number to receiving its echo,
+ * minus that wait. A busy process responds late, so the lowest recent sample is used. Any frame proves liveness. When a
+ * link is silent beyond the limit, the shell closes it and sends `linkDown` with "silent" to the state machine. Pure:
+ * the shell supplies the time.
  */
 export type LinkLiveness = {
   readonly heardAtMs: number;
@@ -19,7 +19,7 @@ export type LinkLiveness = {
   /** The last round trips, newest last. */
   readonly tripsMs: readonly number[];
   /**
-   * The lowest of `tripsMs`; null before the first round trip, and with a peer that does not say how long it waited.
+   * The lowest of `tripsMs`; null before the first round trip, and with a peer that does not report how long it waited.
    */
   readonly rttMs: number | null;
 };
@@ -49,7 +49,7 @@ export function removeLink(liveness: Liveness, link: string): Liveness {
   return Object.fromEntries(Object.entries(liveness).filter(([name]) => name !== link));
 }
 
-/** Anything came in on the link. */
+/** Records that a frame arrived on the link. */
 export function noteHeard(liveness: Liveness, link: string, nowMs: number): Liveness {
   const state = liveness[link];
   return state === undefined ? liveness : { ...liveness, [link]: { ...state, heardAtMs: nowMs } };
@@ -75,12 +75,15 @@ export function noteHeartbeat(
   return { ...liveness, [link]: { ...state, ...heard, tripsMs, rttMs } };
 }
 
-/** When this side sent what `heartbeat` echoes: that the peer was there after that moment is certain, and of no later one. */
+/**
+ * Returns the send time of the heartbeat that `heartbeat` echoes: the latest time at which the peer is known to have
+ * been alive.
+ */
 export function echoedAtMs(liveness: Liveness, link: string, heartbeat: { readonly echo: number }): number | undefined {
   return liveness[link]?.sent.find(({ sequence }) => sequence === heartbeat.echo)?.atMs;
 }
 
-/** Time in which this side could not have heard anything, because it stood still itself. */
+/** Discounts time in which this process was stalled and could not receive anything. */
 export function excuse(liveness: Liveness, standstillMs: number): Liveness {
   const excused = Object.entries(liveness).map(([link, state]) => {
     return [link, { ...state, heardAtMs: state.heardAtMs + standstillMs }] as const;
@@ -88,7 +91,7 @@ export function excuse(liveness: Liveness, standstillMs: number): Liveness {
   return Object.fromEntries(excused);
 }
 
-/** What is due now; call it every heartbeat interval, and a little more often for sharper detection. */
+/** Returns the actions that are due. Call it every heartbeat interval, or more often for more precise detection. */
 export function stepLiveness(
   liveness: Liveness,
   nowMs: number,
@@ -114,7 +117,7 @@ export function stepLiveness(
   return { liveness: next, actions };
 }
 
-/** How long until the next link would be given up if nothing more were heard; undefined without links. */
+/** Returns the time until the next link times out if nothing more arrives; undefined without links. */
 export function silenceInMs(liveness: Liveness, nowMs: number, silenceMs: number): number | undefined {
   const heardAtMs = Object.values(liveness).map((state) => state.heardAtMs);
   return heardAtMs.length === 0 ? undefined : Math.max(0, Math.min(...heardAtMs) + silenceMs - nowMs);

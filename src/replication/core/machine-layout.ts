@@ -1,11 +1,11 @@
-/** Whether a standby can run what the primary runs. */
+/** Machine compatibility check between primary and standby. */
 import { findCpuDifference } from "./cpu-layout.ts";
 import { type MachineLayout, type RefusalCode } from "./messages.ts";
 import { type QuorumRecord } from "./quorum-record.ts";
 
 export type LayoutRefusal = { readonly code: RefusalCode; readonly message: string };
 
-/** Returns undefined if the standby can take the guest, else the first difference and what to do about it. */
+/** Returns the first difference and its fix, or undefined if the standby can run the guest. */
 export function compareLayouts(
   primary: MachineLayout,
   standby: MachineLayout,
@@ -49,10 +49,10 @@ function compareRam(primary: MachineLayout, standby: MachineLayout): LayoutRefus
   const bytes = (side: MachineLayout): string =>
     side.ramBlocks.find((block) => block.name === name)?.bytes.toString() ?? "no";
   const says = `RAM block ${name} has ${bytes(primary)} bytes on the primary and ${bytes(standby)} on the standby`;
-  return { code: "RamMismatch", message: `${says}: give both sides the same memory and devices` };
+  return { code: "RamMismatch", message: `${says}: give both replicas the same memory and devices` };
 }
 
-/** Devices differ if somebody plugged or unplugged one at a running side, or started the two sides differently. */
+/** Devices differ after a hot-plug or unplug, or if the two sides were started differently. */
 function compareDevices(primary: MachineLayout, standby: MachineLayout): LayoutRefusal | undefined {
   const countOf = ({ devices }: MachineLayout, wanted: string): number =>
     devices.find(({ model }) => model === wanted)?.count ?? 0;
@@ -63,8 +63,8 @@ function compareDevices(primary: MachineLayout, standby: MachineLayout): LayoutR
     return undefined;
   }
   const [here, there] = [countOf(primary, differs.model), countOf(standby, differs.model)];
-  const says = `the guest has ${here.toString()} devices ${differs.model}, the standby's QEMU ${there.toString()}`;
-  const remedy = "plug in nothing while it runs: take out what was, or start the guest anew";
+  const says = `the VM has ${here.toString()} ${differs.model} devices and the standby ${there.toString()}`;
+  const remedy = "hot-plugging is not supported: undo the change, or restart the VM";
   return { code: "MachineMismatch", message: `${says}; ${remedy}` };
 }
 
@@ -82,7 +82,7 @@ function compareDisks(primary: MachineLayout, standby: MachineLayout): LayoutRef
   return findUncopied(primary, standby);
 }
 
-/** What the guest writes there would be lost with the primary, and nobody would know of it before. */
+/** Writes to an unreplicated disk would be lost with the primary, without warning. */
 function findUncopied(primary: MachineLayout, standby: MachineLayout): LayoutRefusal | undefined {
   const uncopied = standby.disks.find(({ id }) => !primary.disks.some((disk) => disk.id === id));
   return uncopied === undefined

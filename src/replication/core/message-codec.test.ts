@@ -34,7 +34,7 @@ const hello = {
 const welcome = { tag: "welcome", version: 1, node: "host-b", term: 3, holds: null, disksKnown: false };
 const begin = { tag: "syncBegin", session: "3-1", ram: { tag: "full" }, disks: { tag: "hashes" } };
 
-test("every message comes out as it went in", () => {
+test("every message round-trips", () => {
   fc.assert(
     fc.property(anyMessage, (message) => {
       expect(parseMessageText(encodeMessageText(message))).toStrictEqual(message);
@@ -45,7 +45,7 @@ test("every message comes out as it went in", () => {
 /** Fields that a peer of an earlier revision leaves out. */
 const OPTIONAL = ["heartbeat.waitedUs", "guestDied.session"];
 
-test("a message with a field less or a field more is refused, and the field is named", () => {
+test("a message with a missing or extra field is refused, and the field is named", () => {
   for (const [tag, messages] of Object.entries<fc.Arbitrary<Message>>(messagesByTag)) {
     for (const message of fc.sample(messages, 3)) {
       expect(findField(() => parse({ ...message, more: 1 }))).toBe("message.more");
@@ -106,7 +106,7 @@ test.each<[string, Uint8Array]>([
   expect(findField(() => parseMessageText(bytes))).toBe("message");
 });
 
-test("what a message lacks is called missing", () => {
+test("an absent field is reported as missing", () => {
   expect(() => parse({ tag: "guestDied" })).toThrow(failureWith("BadMessage", "message.epoch"));
 });
 
@@ -115,7 +115,7 @@ test("a field that would change the prototype is an unknown field", () => {
   expect(findField(() => parseMessageText(Buffer.from(text)))).toBe("message.__proto__");
 });
 
-test("sentences for people are cut, not refused", () => {
+test("human-readable texts are truncated, not refused", () => {
   const stale = { tag: "stale", session: "1-1", reason: "r".repeat(1000) } as const;
   const refuse = { tag: "refuse", code: "WrongGuest", message: "m".repeat(1000), term: 1 } as const;
   expect(parseMessageText(encodeMessageText(stale))).toEqual({ ...stale, reason: "r".repeat(256) });

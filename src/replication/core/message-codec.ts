@@ -1,9 +1,9 @@
 /**
- * Control messages as bytes and back: one JSON object, in UTF-8, with exactly the fields that messages.ts has.
+ * Codec for control messages: one UTF-8 JSON object with exactly the fields of messages.ts.
  *
- * Strict on purpose: both ends have agreed on what they know (revision.ts), so a field that is missing, unknown or
- * out of bounds is a bug or an attack and not a newer peer. Strings have 256 characters at most, lists 64 members,
- * numbers are whole and not negative. Sentences for people are cut to that length when they are sent.
+ * Parsing is strict because both ends have negotiated a revision (revision.ts): a missing, unknown or out-of-range
+ * field is a bug or an attack, not a newer peer. Strings have at most 256 characters, lists at most 64 members, and
+ * numbers are non-negative integers. Human-readable texts are truncated when they are sent.
  */
 import { CHARACTERS_MAX, parseJsonText } from "../../lib/message-parsers.ts";
 import { aMessage, type Message } from "./messages.ts";

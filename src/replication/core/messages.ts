@@ -1,7 +1,7 @@
 /**
- * What the two engines of a guest tell one another, apart from bulk data (frames.ts has the bytes of both).
+ * Control messages between a guest's two engines. See frames.ts for their framing and for bulk data.
  *
- * The primary dials every replication link; on each it says `hello` first and the standby answers `welcome` or `refuse`.
+ * The primary dials every replication link; on each it sends `hello` first and the standby replies `welcome` or `refuse`.
  * One link carries the data (the one on which the primary sends `syncBegin`), all carry heartbeats.
  *
  *   primary                                     standby
@@ -9,12 +9,12 @@
  *     | <------       welcome {holds} or refuse   |
  *     | syncBegin {session, basis}       ------>  |   on the data link; bulk pages and disk writes follow
  *     | epoch 1: pages, writes, device state, epochEnd ->|
- *     | <------                      ack {epoch}  |   it holds all of it
+ *     | <------                      ack {epoch}  |   the epoch is fully received
  *     |   (quorum grants declareInSync)           |
- *     | inSync {version}                 ------>  |   from here on the standby may ask to take over
+ *     | inSync {version}                 ------>  |   from here on the standby may request a takeover
  *     | epoch 2 ...                               |
- *     | resume {session}                 ------>  |   the data link is lost: on another one
- *     | <------                  resumed {epoch}  |   what it holds; what was sent after it is sent again
+ *     | resume {session}                 ------>  |   the data link is lost: sent on another one
+ *     | <------                  resumed {epoch}  |   its last complete epoch; later ones are sent again
  *     | probeStandby {session}           ------>  |   the primary's QEMU is blocked
  *     | <------           standbyReady {session}  |
  *     | expectGuest, handOver {epoch} / guestDied / guestShutDown -> |
@@ -34,12 +34,12 @@ import {
   type ParsedBy,
 } from "../../lib/message-parsers.ts";
 
-/** A frame format or a meaning changed: other numbers do not talk to one another. */
+/** Incremented when a frame's format or meaning changes. Different versions are incompatible. */
 export const PROTOCOL_VERSION = 4;
 /** The version of the first release, whose agents report none. */
 export const FIRST_RELEASE_PROTOCOL = 4;
 
-/** What a failure costs the guest: nothing at all, or a boot on the other node. */
+/** After a failure the guest either continues without loss or boots on the other node. */
 export type AvailabilityMode = "FaultTolerant" | "HighAvailability";
 
 /** One synchronisation of one standby; chosen by the primary, never used twice for a guest (term, then a count). */
@@ -52,12 +52,12 @@ const aCpu = anObject({
   model: aName,
   features: aList(anObject({ name: aName, bits: aNumber })),
   tscKhz: aNumber,
-  /** Whether QEMU was started with this frequency, and not with that of its host. */
+  /** True if the frequency was set explicitly, not inherited from the host. */
   isTscConfigured: aBoolean,
   hasTscScaling: aBoolean,
 });
 
-/** What has to be equal on both sides for the standby to run what the primary ran. */
+/** The hardware that must match on both sides for the standby to resume the primary's state. */
 export type MachineLayout = ParsedBy<typeof aLayout>;
 const aLayout = anObject({
   qemuVersion: aName,
@@ -65,13 +65,13 @@ const aLayout = anObject({
   ramBlocks: aList(anObject({ name: aName, bytes: aNumber })),
   /** Null is a standby's disk that takes the size of the primary's. machine-layout.ts has the rules for the others. */
   disks: aList(anObject({ id: aName, bytes: orNull(aNumber) })),
-  /** Device models of QEMU's and how many there are of each, in a fixed order: state of one that a side lacks cannot be loaded. */
+  /** QEMU device models and their counts, in a fixed order. State of a missing device cannot be loaded. */
   devices: aList(anObject({ model: aName, count: aNumber })),
   /** Peers of an older revision send none (revision.ts). */
   cpu: optional(aCpu),
 });
 
-/** A complete state that a living standby engine has: the basis of a delta. */
+/** A complete epoch that a running standby has: the basis of a delta. */
 export type Holding = ParsedBy<typeof aHolding>;
 const aHolding = anObject({ session: aName, epoch: aNumber });
 
@@ -90,7 +90,7 @@ const aRefusalCode = aWord(
   "PrimaryOutdated",
 );
 
-/** Where the copy starts from: `delta` is what changed since the epoch the standby holds. */
+/** The starting point of a resync: `delta` copies the changes since the standby's epoch. */
 export type SyncBasis = ParsedBy<typeof aBasis>;
 const aBasis = aVariant({
   delta: { session: aName, epoch: aNumber },
@@ -120,21 +120,23 @@ export const aMessage = aVariant({
     disksKnown: aBoolean,
   },
   refuse: { code: aRefusalCode, message: aText, term: aNumber },
-  /** `waitedUs`: for how many microseconds the sender has had the echo. Only for a peer that knows of it (revision.ts). */
+  /**
+   * `waitedUs`: microseconds since the sender received the echoed number. Only sent to peers that support it (revision.ts).
+   */
   heartbeat: { sequence: aNumber, echo: aNumber, waitedUs: optional(aNumber) },
   syncBegin: { session: aName, ram: aBasis, disks: aBasis },
   ack: { session: aName, epoch: aNumber },
   /** `generation` is sent only if the primary has stored it, so that the standby's is never ahead. */
   inSync: { session: aName, epoch: aNumber, version: aNumber, generation: optional(aGeneration) },
-  /** The link that carried the session is lost; it is to go on over the one on which this comes. */
+  /** The session's data link is lost; continue on the link that carries this message. */
   resume: { session: aName },
-  /** The standby holds `epoch` of it whole, and has thrown away what it had of later ones. */
+  /** The standby has all of `epoch`, and has discarded partial later epochs. */
   resumed: { session: aName, epoch: aNumber },
-  /** The standby cannot follow any more (disk full, applying failed); the primary goes on alone. */
+  /** The standby can no longer replicate (disk full, apply failed); the primary continues alone. */
   stale: { session: aName, reason: aText },
   /**
-   * The guest stands still, and goes on at the standby once the quorum has granted that: what clients send from now on is to
-   * wait there. No claim to the guest; when it stays after all, the primary announces it again.
+   * The guest is paused and resumes on the standby once the quorum grants that, so client traffic must queue there.
+   * This transfers no ownership: if the guest stays, the primary announces it again.
    */
   expectGuest: { session: aName },
   /** The primary's QEMU is blocked, and is killed if the standby replies. Neither message changes the state of a side. */
@@ -144,8 +146,8 @@ export const aMessage = aVariant({
   /** The quorum granted the hand-over: the standby owns the guest from `term` on, at `epoch`. */
   handOver: { session: aName, epoch: aNumber, term: aNumber },
   /**
-   * The guest's QEMU is gone, and the standby of `session` may ask for the guest at once. One that a cut link has kept back may come
-   * to a standby of a later session, which it does not concern. Peers of before say no session (revision.ts).
+   * The guest's QEMU has exited, and the standby of `session` may request a takeover immediately. A standby of a later
+   * session ignores a message that was delayed by a partition. Older peers send no session (revision.ts).
    */
   guestDied: { epoch: aNumber, session: optional(aName) },
   guestShutDown: {},

@@ -1,16 +1,17 @@
 /**
- * Live protection as an agent sees it: the guest of an ordinary instance (the source) migrates into a QEMU that was started as a
- * standby on the other node (the target). Each agent runs a migrator in place of the guest's engine, and speaks with it over Node's
- * IPC channel:
+ * Live protection spec, and the IPC protocol between an agent and its migrator.
  *
- *   agent    -> configure      the first message, always
- *   migrator -> targetWanted   the target needs a new QEMU that waits for state; answered by targetFound
- *   agent    -> callOff        the guest is to stay where it is, unless the quorum has given it to the target already
- *   agent    -> force          a person makes this side the owner
- *   migrator -> report         whenever there is news; a report with an outcome is the last message
- *   migrator -> beat           every second: one that is silent for long hangs, and is killed
+ * The guest of an ordinary VMI (the source) migrates into a QEMU that was started as a standby on the other node (the
+ * target). Each agent runs a migrator in place of the guest's engine:
  *
- * A migrator ends with its channel. The next one finds what it left, and never goes on with a copy.
+ *   agent    -> configure      always the first message
+ *   migrator -> targetWanted   the target needs a new QEMU that waits for state; response: targetFound
+ *   agent    -> callOff        cancel the migration, unless the quorum has already given the guest to the target
+ *   agent    -> force          a manual override makes this side the owner
+ *   migrator -> report         on every change; a report with an outcome is the last message
+ *   migrator -> beat           a heartbeat every second; a hung migrator is killed
+ *
+ * A migrator exits when its channel closes. The next one finds the state that it left, but never resumes a copy.
  */
 import { type StayReason } from "../../lib/stay-reasons.ts";
 import { type Endpoint, type TlsFiles } from "../../lib/endpoint.ts";
@@ -18,52 +19,51 @@ import { type Override } from "./quorum-record.ts";
 
 /** One attempt to protect a guest while it runs. */
 export type MigrationOrder = {
-  /** Another value is another attempt. */
+  /** Unique id of the attempt. */
   readonly attempt: string;
-  /** Which of the two sides this node is. */
   readonly role: "source" | "target";
   /** The VirtualMachineInstance that runs the guest. */
   readonly instance: { readonly namespace: string; readonly name: string };
   /** The guest is stopped only when the rest of its memory can be sent in this time. */
   readonly maxPauseMs: number;
-  /** Whether the source is to give up. The target does only once no source can be sending it the guest. */
+  /** Cancels the migration on the source. The target cancels only once no source can be sending it the guest. */
   readonly isCalledOff: boolean;
-  /** Whether this side has reported `Moved` for the attempt. That outlasts a boot of the node, which the run directory does not. */
+  /** True if this side has reported `Moved` for the attempt. Unlike the run directory, this survives a node reboot. */
   readonly hasMoved: boolean;
 };
 
 export type Stay = { readonly reason: StayReason; readonly message: string };
 
-/** `Moved` and `Stayed` are outcomes: nothing follows them in the same attempt. */
+/** `Moved` (completed) and `Stayed` (aborted) are terminal for an attempt. */
 export type MigrationPhase = "Waiting" | "Disks" | "Memory" | "Switch" | "Moved" | "Stayed";
 
-/** What a migrator knows now. The newest report replaces the one before. */
+/** A migrator's full status. Each report replaces the previous one. */
 export type MigrationReport = {
   readonly attempt: string;
   readonly phase: MigrationPhase;
   /** Set with `Stayed`. */
   readonly reason?: StayReason | undefined;
-  /** What is waited for, or why the guest stayed, with the remedy. */
+  /** The reason for waiting or aborting, with the fix. */
   readonly message?: string | undefined;
-  /** Of the source: the machine as it runs (api/running-machine.ts). */
+  /** Source only: the running machine's description (api/running-machine.ts). */
   readonly machine?: string | undefined;
-  /** Of the source: how much of disks and memory the target has, 0 to 100. */
+  /** Source only: progress of the disk and memory copy, 0 to 100. */
   readonly percent?: number | undefined;
   readonly leftBytes?: number | undefined;
   /** Absent while it is unknown. */
   readonly secondsLeft?: number | undefined;
-  /** With `Moved`: how long the guest stood still; absent if nobody saw both ends of that. */
+  /** With `Moved`: the guest's downtime; absent unless both its start and end were observed. */
   readonly pauseMs?: number | undefined;
   /** With `MemoryTooBusy`: the pause in which QEMU expects to send the rest. */
   readonly neededPauseMs?: number | undefined;
-  /** The last time that a person decided who owns the guest. */
+  /** The latest manual override of the owner. */
   readonly override?: Override | undefined;
 };
 
 export const hasOutcome = ({ phase }: Pick<MigrationReport, "phase">): boolean =>
   phase === "Moved" || phase === "Stayed";
 
-/** A QEMU in a pod, as agents name one. */
+/** Identity of a QEMU process in a pod. */
 export type MigrationQemu = { readonly pid: number; readonly startTime: string };
 
 export type MigratorConfig = {
@@ -73,9 +73,9 @@ export type MigratorConfig = {
   readonly peerNode: string;
   readonly port: number;
   readonly links: readonly { readonly localHost: string; readonly peerHost: string }[];
-  /** The disks that are copied, by their devices in QEMU. A disk that is of the pod may be resized at the target. */
+  /** The disks to copy, by QEMU device. An ephemeral disk (`isOfPod`) may be resized on the target. */
   readonly disks: readonly { readonly device: string; readonly isOfPod: boolean }[];
-  /** The most that the copy may take of the link; undefined: as much as it carries. */
+  /** Bandwidth limit of the copy; undefined: unlimited. */
   readonly bytesPerSecond?: number | undefined;
   /** The guest's run directory. */
   readonly runDirectory: string;
@@ -89,7 +89,7 @@ export type MigratorConfig = {
 export type ToMigrator =
   | { readonly tag: "configure"; readonly config: MigratorConfig }
   | { readonly tag: "targetFound"; readonly qemu: MigrationQemu }
-  /** `asked`: the order says so. `replaced`: the order is gone, so the source has its outcome. */
+  /** `asked`: the spec cancels it. `replaced`: the spec was removed, so the source has its outcome. */
   | { readonly tag: "callOff"; readonly why: "asked" | "replaced" | "agentStops" }
   | { readonly tag: "force"; readonly override: Override };
 

@@ -15,7 +15,7 @@ const heartbeat: fc.Arbitrary<NodeHeartbeat> = fc.record({
   sentAtMs: fc.double({ noNaN: true, noDefaultInfinity: true }),
 });
 
-test("heartbeats come out as they went in, however the stream is cut", () => {
+test("heartbeats round-trip however the stream is chunked", () => {
   fc.assert(
     fc.property(fc.array(heartbeat), fc.integer({ min: 1, max: 40 }), (sent, cut) => {
       const stream = Buffer.concat(sent.map(encodeNodeHeartbeat));
@@ -29,7 +29,7 @@ test("heartbeats come out as they went in, however the stream is cut", () => {
   );
 });
 
-test("whatever bytes come, the decoder throws nothing but its own failure", () => {
+test("the decoder throws only its own failure on arbitrary input", () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => {
       try {
@@ -41,7 +41,7 @@ test("whatever bytes come, the decoder throws nothing but its own failure", () =
   );
 });
 
-test("another version is refused with both named", () => {
+test("a version mismatch is refused and names both versions", () => {
   const bytes = encodeNodeHeartbeat({ tag: "ping", uplinksUp: true, sequence: 1, sentAtMs: 1 });
   bytes[2] = 9;
   expect(() => new NodeHeartbeatDecoder().push(bytes)).toThrow(failureWith("HeartbeatVersionMismatch", "9", "1"));

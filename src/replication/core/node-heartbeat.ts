@@ -1,6 +1,6 @@
 /**
- * Heartbeats between the agents of two nodes, over every replication link. They tell how the links and the other node are;
- * no takeover hangs on them (engines have their own), only a planned hand-over.
+ * Heartbeats between the agents of two nodes, over every replication link. They show the health of the links and the peer;
+ * no takeover depends on them (engines have their own), only a planned hand-over.
  *
  * Each message is 16 bytes, big-endian, inside the TLS connection:
  *
@@ -9,9 +9,9 @@
  *   | magic | version | type | sequence    | sentAtMs (float64) |
  *   +-------+---------+------+-------------+--------------------+
  *
- * magic 0x5448. type 1 ping, 2 pong; 16 is added while an uplink of the sender is down. The answer to a ping is a pong with
- * the same sequence and the same sentAtMs, a time of the asker's own clock, so that nobody keeps a table and clocks of two
- * hosts never meet. Another version is refused with both named.
+ * magic 0x5448. type 1 ping, 2 pong; 16 is added while an uplink of the sender is down. The response to a ping is a pong with
+ * the same sequence and the same sentAtMs, from the requester's clock, so that no table is needed and the clocks of two
+ * hosts are never compared. A version mismatch is refused with an error that names both versions.
  *
  * The top bit of a ping's sequence is set while the sender's hardware predicts no failure. It is there because earlier releases
  * refuse a type that they do not know, and only send a sequence back.
@@ -53,7 +53,7 @@ export function encodeNodeHeartbeat({ tag, uplinksUp, sequence, sentAtMs }: Node
   return bytes;
 }
 
-/** Turns a stream of bytes into heartbeats, however it is cut. Throws {@link NodeHeartbeatFailure}. */
+/** Stream decoder for heartbeats. Throws {@link NodeHeartbeatFailure}. */
 export class NodeHeartbeatDecoder {
   readonly #pending = new Uint8Array(NODE_HEARTBEAT_BYTES);
   #pendingBytes = 0;
@@ -81,7 +81,10 @@ function decodeNodeHeartbeat(bytes: Uint8Array): NodeHeartbeat {
   const type = view.getUint8(3);
   const tag = TYPES[(type & ~UPLINK_DOWN) - 1];
   if (view.getUint16(0) !== MAGIC) {
-    throw new NodeHeartbeatFailure({ code: "NotAHeartbeat" }, "this is no agent's heartbeat: check the heartbeatPort");
+    throw new NodeHeartbeatFailure(
+      { code: "NotAHeartbeat" },
+      "the data is not an agent heartbeat: check the heartbeatPort",
+    );
   }
   if (version !== NODE_HEARTBEAT_VERSION) {
     throw new NodeHeartbeatFailure(
@@ -91,7 +94,7 @@ function decodeNodeHeartbeat(bytes: Uint8Array): NodeHeartbeat {
   }
   const sentAtMs = view.getFloat64(8);
   if (tag === undefined || !Number.isFinite(sentAtMs)) {
-    throw new NodeHeartbeatFailure({ code: "NotAHeartbeat" }, "a heartbeat of no known type: upgrade the older agent");
+    throw new NodeHeartbeatFailure({ code: "NotAHeartbeat" }, "unknown heartbeat type: upgrade the older agent");
   }
   return { tag, uplinksUp: (type & UPLINK_DOWN) === 0, sequence: view.getUint32(4), sentAtMs };
 }

@@ -1,5 +1,5 @@
 /**
- * The primary's half of the protocol.
+ * The primary's state machine.
  *
  *                    +------------------------- lost, nothing declared -----------------------+
  *                    v                                                                        |
@@ -11,23 +11,23 @@
  *
  * From `alone` a primary becomes `diverged` if its peer has writes that it lacks; see generation-conflict.ts.
  *
- * A side that is to be released gives a standby up as if it were lost, and from `alone` ends: its output is open, and nobody else
+ * On release, a side drops its standby as if it were lost, and exits from `alone`: its output is open, and no other side
  * may take over until an engine of this side declares again.
  *
- * In a session of HighAvailability the guest is paused and its output held at a loss, before the quorum is asked; it goes on with
- * the grant alone. A switchover copies its memory first, and from then on the session is one of FaultTolerant. So it is when that
- * becomes the mode; the other way round the standby is given up and synchronised anew, by the difference.
+ * In a HighAvailability session, a loss pauses the guest and buffers its output before the quorum request; it resumes only with
+ * the grant. A switchover or a change to FaultTolerant first copies the memory, which makes the session FaultTolerant.
+ * The opposite change drops the standby and resyncs it incrementally.
  *
- * In a session of FaultTolerant the end of the link that carries the data is no loss while another link is up: the session goes on
- * there from the last epoch that the standby holds, protected all the time; what it has not acknowledged is sent again.
+ * A FaultTolerant session survives the failure of its data link while another link is up: the session resumes
+ * there from the standby's last complete epoch without losing protection, and unacknowledged data is sent again.
  *
- * "Lost" is otherwise the end of the link that carries the data, a session that failed, a standby that calls itself stale, or an
- * epoch that waits too long for its acknowledgement. Then the primary holds its output and asks the quorum; it never decides by
+ * "Lost" otherwise means a failed data link, a failed session, a standby that reports itself stale, or an
+ * acknowledgement timeout. The primary then buffers its output and requests arbitration from the quorum; it never decides by
  * itself.
  *
- * A declareInSync that was sent may have been carried out whatever we heard, so from then on only `runAlone` makes output free, or
- * `replacePeer`, which is the same in a pair that has got another peer.
- * The change of mind is safe because every request names the version it was made on: of the two, one is refused.
+ * A declareInSync that was sent may have been applied even without a response, so from then on only `runAlone` opens the output, or
+ * `replacePeer`, its equivalent for a pair with a new peer.
+ * Superseding a request is safe because each names its expected version, so one of the two is refused.
  */
 import { unreachable } from "../../lib/assert.ts";
 import { refuseDuringConflict } from "./generation-conflict.ts";
@@ -48,13 +48,13 @@ type Answer = Extract<SideEvent, { readonly tag: "quorumAnswered" }>;
 type Session = In<"declaring"> | In<"protected"> | In<"handingOver">;
 
 /**
- * The record names us: what we found of the guest decides how to begin. A record that says Stale is no leave to run alone: a
- * declareInSync of the engine before us may still be on its way, and only a new version of the record makes it void.
+ * Enters the primary role according to the state in which the guest was found. A Stale record is not permission to run
+ * alone: the previous engine's declareInSync may still be in flight, and only a new record version invalidates it.
  */
 export function enterOwner(draft: Draft, found: FoundGuestState): Draft {
   if (found === "running") {
-    // Its output may still be open. In HighAvailability the standby may boot it; else the engine before us may have died between
-    // stopping the guest and letting it go on.
+    // Its output may still be open. In HighAvailability the standby may boot it; otherwise the previous engine may have
+    // died between pausing and resuming the guest.
     const mayBootElsewhere = draft.side.mode === "HighAvailability" && draft.side.record?.peerState === "InSync";
     draft.add({ tag: "holdOutput" }, { tag: mayBootElsewhere ? "pauseGuest" : "resumeGuest" });
     return arbitrate(draft.add({ tag: "openLinks", as: "dial" }), null, mayBootElsewhere);
@@ -66,7 +66,7 @@ export function enterOwner(draft: Draft, found: FoundGuestState): Draft {
   return askToRunAlone(draft.becomePrimary({ tag: "coldWaiting", asking: true }));
 }
 
-/** The guest runs here, the quorum knows that no other may, and a standby is wanted. */
+/** Enters `alone`: the guest runs here, the quorum forbids a takeover, and a standby is needed. */
 export function enterAlone(draft: Draft, last: LastReceived | null): Draft {
   return greetAll(draft.becomePrimary({ tag: "alone", last }).add({ tag: "openOutput" }, { tag: "announceGuest" }));
 }
@@ -102,7 +102,7 @@ export function stepPrimary(side: PrimarySide, event: SideEvent): Draft {
   }
 }
 
-/** What means the same in every state of a primary. */
+/** Transitions common to all primary states. */
 function inAnyState(draft: Draft, event: SideEvent, state: PrimaryState): Draft | undefined {
   switch (event.tag) {
     case "guestDied":
@@ -110,7 +110,7 @@ function inAnyState(draft: Draft, event: SideEvent, state: PrimaryState): Draft 
       return draft.add({ tag: "discardOutput" }).end("restart", "QEMU died");
     case "guestShutDown":
       draft.sendAll({ tag: "guestShutDown" });
-      return draft.end("ended", "the guest switched itself off");
+      return draft.end("ended", "the VM was shut down from inside");
     case "releaseAsked":
       return whenReleaseAsked(draft, state);
     case "linkUp":
@@ -127,7 +127,7 @@ function inAnyState(draft: Draft, event: SideEvent, state: PrimaryState): Draft 
   }
 }
 
-/** Tells a standby that can go on. A standby that has nothing from this engine will see the links end in a moment. */
+/** Notifies a standby that can take over. One without state from this engine will shortly see the links close. */
 function sayGuestDied(draft: Draft, state: PrimaryState): void {
   const session = "session" in state ? state.session : "last" in state ? state.last?.session : undefined;
   if (session !== undefined) {
@@ -135,7 +135,7 @@ function sayGuestDied(draft: Draft, state: PrimaryState): void {
   }
 }
 
-/** Links that outlived a session: their greeting was answered long ago, so ask for another welcome. */
+/** Repeats the handshake on links that outlived a session, to get a new welcome. */
 function greetAll(draft: Draft): Draft {
   draft.side.links.forEach((link) => greet(draft, link));
   return draft;
@@ -169,18 +169,18 @@ function whileDiverged(draft: Draft, event: SideEvent, state: In<"diverged">): D
   if (isForced || (event.tag === "received" && event.message.tag === "welcome")) {
     return enterAlone(draft, null).add({ tag: "resumeGuest" });
   }
-  return event.tag === "stopAsked" ? draft.end("stopped", "asked to stop") : draft;
+  return event.tag === "stopAsked" ? draft.end("stopped", "stop requested") : draft;
 }
 
-/** Our term is over: whatever runs here must not run, whatever waits must not leave. */
+/** Fences this side after its term has ended: kills the guest and discards its buffered output. */
 function fence(draft: Draft): Draft {
   const term = draft.side.record?.term ?? 0;
   return draft
     .add({ tag: "killGuest" }, { tag: "discardOutput" })
-    .end("fenced", `the guest belongs to ${draft.side.record?.owner ?? "another node"} since term ${term.toString()}`);
+    .end("fenced", `the VM belongs to ${draft.side.record?.owner ?? "another node"} since term ${term.toString()}`);
 }
 
-/** Where the quorum has the last word already, it is waited for: the event comes again. */
+/** Ignores the request while a quorum decision is pending, because the event is repeated. */
 function whenReleaseAsked(draft: Draft, state: PrimaryState): Draft {
   switch (state.tag) {
     case "alone":
@@ -207,7 +207,7 @@ function whenReleaseAsked(draft: Draft, state: PrimaryState): Draft {
 }
 
 function release(draft: Draft): Draft {
-  return draft.add({ tag: "openOutput" }).end("released", "the guest runs on here without protection, as asked");
+  return draft.add({ tag: "openOutput" }).end("released", "the VM continues here without protection, as requested");
 }
 
 function boot(draft: Draft): Draft {
@@ -223,9 +223,9 @@ function whileBooting(draft: Draft, event: SideEvent): Draft {
       enterAlone(draft, null);
       return draft.add({ tag: "resumeGuest" }, { tag: "openLinks", as: "dial" });
     case "guestFailed":
-      return draft.end("failed", "the guest could not be started");
+      return draft.end("failed", "the VM could not be started");
     case "stopAsked":
-      return draft.end("stopped", "asked to stop");
+      return draft.end("stopped", "stop requested");
     default:
       return draft;
   }
@@ -238,12 +238,12 @@ function whileAlone(draft: Draft, event: SideEvent, state: In<"alone">): Draft {
   if (event.tag === "recordUnread" || event.tag === "timerFired") {
     return lookForOwnRecord(draft, event);
   }
-  return event.tag === "stopAsked" ? draft.end("stopped", "asked to stop; the guest runs on alone") : draft;
+  return event.tag === "stopAsked" ? draft.end("stopped", "stop requested; the VM continues without a standby") : draft;
 }
 
 /**
- * Who was handed the guest knows of the new term by the word of the other side. Until it has read the record itself it names an old
- * term, and nobody can tell from its report that it runs the guest.
+ * Polls the record after a hand-over. The new owner learns the term from its peer, but reports the old term until it
+ * has read the record, so its report does not yet show that it runs the guest.
  */
 export function lookForOwnRecord(draft: Draft, event: { readonly tag: "recordUnread" | "timerFired" }): Draft {
   if (draft.side.record?.owner === draft.side.node) {
@@ -263,7 +263,7 @@ function beginSync(
   const term = draft.side.record?.term ?? 0;
   const session = `${term.toString()}.${draft.side.nonce}.${sessionCount.toString()}`;
   const { holds } = welcome;
-  // Only what was dirtied since the last session's acknowledged epoch is known; an epoch acknowledged unheard is newer still.
+  // Only changes since the last session's acknowledged epoch are tracked. If an ack was lost, the standby's epoch is newer.
   const isKnown = holds !== null && from.last?.session === holds.session && holds.epoch >= from.last.epoch;
   const delta = isKnown ? ({ tag: "delta", ...holds } as const) : undefined;
   const memory = from.last?.mode === "FaultTolerant" && delta !== undefined ? delta : ({ tag: "full" } as const);
@@ -274,7 +274,7 @@ function beginSync(
     .becomePrimary({ tag: "syncing", session, link, mode, held: from.held, copied: false })
     .send(link, { tag: "syncBegin", session, ram, disks })
     .add({ tag: "beginSync", session, link, ram, disks });
-  // The network card of a standby's pod has the guest's address before QEMU has it, and may have drawn the guest's traffic there.
+  // The NIC of a standby's pod has the guest's address before QEMU does, and may have attracted the guest's traffic.
   return from.held ? draft : draft.add({ tag: "announceGuest" });
 }
 
@@ -282,7 +282,7 @@ function whileSyncing(draft: Draft, event: SideEvent, state: In<"syncing">): Dra
   if (isLoss(event, state)) {
     draft.add({ tag: "endSession", session: state.session, acked: 0 });
     closeData(draft, state.link);
-    // What was copied of this session is worth nothing, and of an earlier one the standby has overwritten a part.
+    // This session's partial copy is unusable, and has overwritten part of any earlier state on the standby.
     return state.held ? arbitrate(draft, null, false) : enterAlone(draft, null);
   }
   switch (event.tag) {
@@ -299,7 +299,7 @@ function whileSyncing(draft: Draft, event: SideEvent, state: In<"syncing">): Dra
     case "timerFired":
       return event.timer === "retry" ? askAgain(draft) : draft;
     case "stopAsked":
-      return draft.end("stopped", "asked to stop before the standby was in sync");
+      return draft.end("stopped", "stop requested before the standby was in sync");
     default:
       return draft;
   }
@@ -322,7 +322,7 @@ function whenFirstCaptured(draft: Draft, epoch: number, state: In<"syncing">): D
     .arm("ackOverdue");
 }
 
-/** The runAlone of an arbitration that the returning standby interrupted. */
+/** Applies the runAlone response of an arbitration that the returning standby interrupted. */
 function whenAnsweredWhileHeld(draft: Draft, event: Answer, state: In<"syncing">): Draft {
   if (isNotOurs(draft, event)) {
     return draft;
@@ -330,7 +330,7 @@ function whenAnsweredWhileHeld(draft: Draft, event: Answer, state: In<"syncing">
   switch (event.outcome.tag) {
     case "granted":
       draft.forgetAsk().becomePrimary({ ...state, held: false });
-      // The first epoch may be in the making: what opens now would stay open after its stop. It will be released soon.
+      // The first epoch may be in progress, and output opened now would stay open after its pause. It will be released soon.
       draft.add({ tag: "announceGuest" });
       return state.copied ? draft : draft.add({ tag: "openOutput" });
     case "refused":
@@ -355,7 +355,7 @@ function whileDeclaring(draft: Draft, event: SideEvent, state: In<"declaring">):
           return draft;
         }
         if (state.mode === "HighAvailability") {
-          draft.add({ tag: "leaseOutput" }); // Once it is asked for, InSync may be granted whatever we hear.
+          draft.add({ tag: "leaseOutput" }); // Once requested, InSync may be granted even without a response.
         }
         return draft.askFor({ tag: "declareInSync", epoch: epochs.acked });
       });
@@ -364,7 +364,7 @@ function whileDeclaring(draft: Draft, event: SideEvent, state: In<"declaring">):
     case "timerFired":
       return event.timer === "retry" ? askAgain(draft) : draft;
     case "stopAsked":
-      return draft.end("stopped", "asked to stop before the standby was in sync");
+      return draft.end("stopped", "stop requested before the standby was in sync");
     default:
       return draft;
   }
@@ -377,7 +377,7 @@ function whenDeclareAnswered(draft: Draft, event: Answer, state: In<"declaring">
   switch (event.outcome.tag) {
     case "granted": {
       if (!ownsStill(draft)) {
-        return fence(draft); // An answer that overtook this one has shown that the standby took over.
+        return fence(draft); // A later response arrived first and showed that the standby took over.
       }
       const { session, link, mode, epochs } = state;
       const { version } = event.outcome.record;
@@ -425,15 +425,15 @@ function whileProtected(draft: Draft, event: SideEvent, state: In<"protected">):
   }
 }
 
-/** An override marks the standby as stale, also one that is in sync. It cannot take over until a new session declares it again. */
+/** An override marks the standby as stale, even one that is in sync. It cannot take over until a new session declares it again. */
 const isDeclared = ({ side }: Draft): boolean => side.record?.peerState !== "Stale";
 
-/** What was copied before the first epoch is not sent again: it has to be there. */
+/** The bulk copy before the first epoch is never resent, so it must have been acknowledged. */
 function isResumable({ mode, epochs }: In<"protected">): boolean {
   return mode === "FaultTolerant" && epochs.acked >= epochs.first;
 }
 
-/** What the standby says is due as soon as an acknowledgement would be. */
+/** Resumes the session on another link. The response has the same timeout as an acknowledgement. */
 function resume(draft: Draft, link: string, state: In<"protected">): Draft {
   return draft
     .becomePrimary({ ...state, link, isResuming: true })
@@ -445,7 +445,7 @@ type Received = Extract<SideEvent, { tag: "received" }>;
 type Claimed = In<"protected"> | In<"handingOver">;
 type Follow = (epochs: EpochProgress) => Draft;
 
-/** How far the standby is. While that was asked on a new link nothing else counts. */
+/** Tracks the standby's progress. While resuming, only `resumed` on the new link is accepted. */
 function whenTold(draft: Draft, { link, message }: Received, state: Claimed, follow: Follow): Draft {
   if (!state.isResuming) {
     return whenAcked(draft, message, state, follow);
@@ -455,10 +455,10 @@ function whenTold(draft: Draft, { link, message }: Received, state: Claimed, fol
     : draft;
 }
 
-/** The standby's answer also counts as an acknowledgement, because an earlier one may have been lost with its link. */
+/** The standby's response also counts as an acknowledgement, because an earlier one may have been lost with its link. */
 function whenResumed(draft: Draft, epoch: number, { session, link, epochs }: Claimed, follow: Follow): Draft {
   if (epoch < epochs.acked || epoch > epochs.captured) {
-    return draft; // This epoch is impossible, so the answer is left to become overdue.
+    return draft; // This epoch is impossible, so let the request time out.
   }
   if (epoch > epochs.acked) {
     draft.add({ tag: "releaseOutput", throughEpoch: epoch });
@@ -472,7 +472,7 @@ function whenResumed(draft: Draft, epoch: number, { session, link, epochs }: Cla
   return follow({ ...epochs, acked: epoch });
 }
 
-/** Changes the session to the mode that is wanted now, while the guest runs. */
+/** Converts the session to the desired mode while the guest runs. */
 function followMode(draft: Draft, state: In<"protected">): Draft {
   if (state.mode === draft.side.mode) {
     return draft;
@@ -482,7 +482,7 @@ function followMode(draft: Draft, state: In<"protected">): Draft {
     : whenLostInSession(draft, state, true);
 }
 
-/** A finished copy means nothing new if the session is FaultTolerant already, or is no longer meant to become so. */
+/** A finished copy is ignored if the session is already FaultTolerant, or no longer needs to be. */
 function isCopyOfMemory(
   draft: Draft,
   event: Extract<SideEvent, { tag: "copied" }>,
@@ -492,7 +492,7 @@ function isCopyOfMemory(
   return event.session === state.session && state.mode === "HighAvailability" && isWanted;
 }
 
-/** The standby has the guest's memory but for what the next epoch brings: from here on this is a session of FaultTolerant. */
+/** Makes the session FaultTolerant, once the next epoch will complete the standby's copy of the memory. */
 function startCheckpoints(draft: Draft, state: In<"protected"> | In<"handingOver">): Draft {
   const first = draft.side.epoch + 1;
   return draft
@@ -509,7 +509,7 @@ function whenCaptured(draft: Draft, event: Extract<SideEvent, { tag: "captured" 
   return draft.side.timers.includes("ackOverdue") ? draft : draft.arm("ackOverdue");
 }
 
-/** Releases what an acknowledgement covers. Acknowledgements of other sessions and old ones change nothing. */
+/** Releases the output that an acknowledgement covers. Acknowledgements of other sessions and old ones change nothing. */
 function whenAcked(draft: Draft, message: Message, state: Session, whenNew: (epochs: EpochProgress) => Draft): Draft {
   const { session, epochs } = state;
   if (message.tag !== "ack" || message.session !== session) {
@@ -545,7 +545,7 @@ function whenLostInSession(draft: Draft, state: Session, mayBeInSync: boolean): 
   const last = lastOf(state);
   const mustStand = mayBeInSync && mode === "HighAvailability";
   if (mustStand) {
-    // In this order: the end of the session answers writes that the standby may lack.
+    // Order matters: ending the session completes writes that the standby may not have.
     draft.add({ tag: "holdOutput" }, { tag: "pauseGuest" });
   }
   draft.forgetAsk().disarm("ackOverdue").add({ tag: "endSession", session, acked: epochs.acked });
@@ -553,12 +553,12 @@ function whenLostInSession(draft: Draft, state: Session, mayBeInSync: boolean): 
   return mayBeInSync ? arbitrate(draft, last, mustStand) : enterAlone(draft, last);
 }
 
-/** A first epoch that was never acknowledged leaves nothing that the standby is known to hold. */
+/** The standby has no known state until it has acknowledged the first epoch. */
 function lastOf({ session, epochs, mode }: Session): LastReceived | null {
   return epochs.acked >= epochs.first ? { session, epoch: epochs.acked, mode } : null;
 }
 
-/** The stream's link is dialled anew, so that nothing of the old session can follow. */
+/** Closes the data link, which is then redialled, so that no frame of the old session can follow. */
 function closeData(draft: Draft, link: string): Draft {
   return draft.side.links.includes(link)
     ? draft.set({ links: draft.side.links.filter((other) => other !== link) }).add({ tag: "closeLink", link })
@@ -575,7 +575,7 @@ function arbitrate(draft: Draft, last: LastReceived | null, paused: boolean): Dr
   return greetAll(paused ? draft : draft.arm("heldTooLong"));
 }
 
-/** Whether the standby might do better and could take over, as far as we know. */
+/** Returns true if the standby may be healthier and, as far as is known, can take over. */
 function mayYield({ side: { isImpaired, record } }: Draft): boolean {
   return isImpaired && record?.peerState === "InSync";
 }
@@ -598,7 +598,7 @@ function whileArbitrating(draft: Draft, event: SideEvent, state: In<"arbitrating
         ? whenBackBeforeQuorum(draft, event.link, event.message, state)
         : draft;
     case "stopAsked":
-      return draft.end("stopped", "asked to stop while waiting for the quorum");
+      return draft.end("stopped", "stop requested while waiting for the quorum");
     default:
       return draft;
   }
@@ -617,7 +617,7 @@ function whenArbitrated(draft: Draft, event: Answer, state: In<"arbitrating">): 
   }
 }
 
-/** The standby is back and the quorum still silent: protect again under held output rather than stand still. */
+/** The standby returned before the quorum responded: resync with buffered output instead of staying paused. */
 function whenBackBeforeQuorum(
   draft: Draft,
   link: string,
@@ -629,7 +629,7 @@ function whenBackBeforeQuorum(
     draft.add({ tag: "resumeGuest" });
   }
   if (draft.side.ask === null) {
-    askToRunAlone(draft); // Nobody is let go first any more.
+    askToRunAlone(draft); // Stop yielding to the standby.
   }
   return beginSync(draft, link, welcome, { last: state.last, held: true });
 }
@@ -653,7 +653,7 @@ function whileHandingOver(draft: Draft, event: SideEvent, state: In<"handingOver
       return whenTold(draft, event, state, (epochs) => {
         const isAll = state.finalEpoch !== 0 && epochs.acked >= state.finalEpoch;
         draft.becomePrimary({ ...state, epochs, asked: isAll, isResuming: false });
-        // Switches have just seen the guest here again, by what was released.
+        // The released output has just made switches relearn this port.
         expectGuest(draft, state);
         return isAll ? draft.askFor({ tag: "handOver", epoch: epochs.acked }) : draft;
       });
@@ -669,11 +669,11 @@ function whileHandingOver(draft: Draft, event: SideEvent, state: In<"handingOver
   }
 }
 
-/** Once the quorum was asked it has the last word. */
+/** A hand-over cannot be cancelled once the quorum request is sent. */
 const endsHandOver = (event: SideEvent, state: In<"handingOver">): boolean =>
   event.tag === "stayAsked" ? !state.asked : isLoss(event, state);
 
-/** The guest stands still from here on, so what clients send has to wait at the side where it goes on. */
+/** The guest is paused from here on, so client traffic must queue on the side that resumes it. */
 function captureFinal(draft: Draft, state: Pick<Session, "link" | "session">): Draft {
   return expectGuest(draft.add({ tag: "captureFinal" }), state);
 }
@@ -683,7 +683,7 @@ const expectGuest = (draft: Draft, { link, session }: Pick<Session, "link" | "se
 
 function whenLostHandingOver(draft: Draft, state: In<"handingOver">): Draft {
   if (state.asked) {
-    // It may have been granted, or may be yet: only the quorum's answer to another request ends this.
+    // It may have been granted, or still may be: only the response to another quorum request resolves this.
     const { session, epochs } = state;
     draft.disarm("ackOverdue", "retry").add({ tag: "endSession", session, acked: epochs.acked });
     closeData(draft, state.link);
@@ -712,7 +712,7 @@ function whenHandOverAnswered(draft: Draft, event: Answer, state: In<"handingOve
   }
 }
 
-/** handOver and runAlone were both asked on one version, so only one was carried out: the record says which. */
+/** handOver and runAlone were requested on the same version, so only one was applied; the record shows which. */
 function whenLostHandOverAnswered(draft: Draft, event: Answer, state: In<"handingOver">): Draft {
   switch (event.outcome.tag) {
     case "granted":
@@ -738,7 +738,7 @@ function whileColdWaiting(draft: Draft, event: SideEvent, state: In<"coldWaiting
     case "quorumAnswered":
       return isNotOurs(draft, event) ? draft : whenColdAnswered(draft, event);
     case "stopAsked":
-      return draft.end("stopped", "asked to stop");
+      return draft.end("stopped", "stop requested");
     default:
       return draft;
   }
@@ -759,15 +759,15 @@ function whenColdAnswered(draft: Draft, event: Answer): Draft {
 }
 
 /**
- * Leave to go on without a standby. A record that names another peer than ours is of a pair that was made anew: it gets our peer in
- * the same breath, and names no other that may take over.
+ * Requests permission to run without a standby. If the record names a different peer, the pair was recreated: the same
+ * request replaces the peer, so that the old one cannot take over.
  */
 function askToRunAlone(draft: Draft): Draft {
   const { record, peer } = draft.side;
   return draft.askFor(record === null || record.peer === peer ? { tag: "runAlone" } : { tag: "replacePeer", peer });
 }
 
-/** The request that waits for its answer, once more, unless it is being carried or no longer wanted. */
+/** Resends the pending request, unless it is in flight or was abandoned. */
 function askAgain(draft: Draft): Draft {
   const { ask } = draft.side;
   if (ask === null || ask.underWay) {

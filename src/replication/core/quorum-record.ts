@@ -1,23 +1,23 @@
 /**
- * The record the quorum holds for a guest and the rules by which it changes: pure, used by the quorum service, the
- * simulator and the exhaustive model alike.
+ * A guest's quorum record and its transition rules. Pure; shared by the quorum service, the simulator and the
+ * exhaustive model.
  *
- *   create          nobody has a record yet      term 1, owner = by, Stale
- *   takeOver        by the peer, InSync          owner and peer change places, term + 1, Stale
- *   runAlone        by the owner                 Stale: only now may output leave that the standby has not acknowledged
- *   declareInSync   by the owner                 InSync, at a named epoch
- *   handOver        by the owner, InSync         owner and peer change places, term + 1, Stale
- *   replacePeer     by the owner                 another peer, Stale
- *   moveAway        by the owner or the peer     frozen here for good; goes on at the other quorum (quorum-seat.ts)
- *   settle          by the owner or the peer     the other quorum takes up what was frozen there
- *   force           by either, for a person      owner = by, term + 1, Stale, whoever owned it (see Override)
+ *   create          no record exists yet         term 1, owner = by, Stale
+ *   takeOver        by the peer, InSync          owner and peer are swapped, term + 1, Stale
+ *   runAlone        by the owner                 Stale: only now may unacknowledged output be released
+ *   declareInSync   by the owner                 InSync, at a given epoch
+ *   handOver        by the owner, InSync         owner and peer are swapped, term + 1, Stale
+ *   replacePeer     by the owner                 a new peer, Stale
+ *   moveAway        by the owner or the peer     frozen here; continues at the other quorum (quorum-seat.ts)
+ *   settle          by the owner or the peer     the other quorum adopts the frozen record
+ *   force           by either, manually          owner = by, term + 1, Stale, regardless of the owner (see Override)
  *
- * Only the two nodes that the stored record names can change it. The quorum that is not in force has no record or an outdated one,
+ * Only the two nodes that the stored record names can change it. The inactive quorum has no record or an outdated one,
  * so the nodes reserve the VM's name there, and renew that when one of them is replaced (`reserveWith`).
  *
- * Every change names the version it was decided on and is refused when the record has moved on. That is what makes a
- * request harmless that was delayed, sent twice or overtaken: of all requests made on one version exactly one is
- * carried out. A retry of the very request that made the present version is answered as granted again.
+ * Every change is a compare-and-set on the version. That makes delayed, duplicated and reordered requests harmless: of
+ * all requests on one version, exactly one is applied. A retry of the request that created the current version is
+ * granted again.
  */
 import { unreachable } from "../../lib/assert.ts";
 import {
@@ -51,14 +51,14 @@ const aRequestId = aNameOf(128);
 const aForcedTerm = refined(aNumber, (term) => term <= TERM_MAX, `is above ${TERM_MAX}`);
 const auditFields = { who: aNameOf(253), why: aNameOf(1024), at: aNameOf(64) };
 
-/** The two quorums that a guest may have, of which one is in force at a time; see quorum-seat.ts. */
+/** The two quorums that a guest may have, of which one is active at a time; see quorum-seat.ts. */
 export type QuorumSeat = ParsedBy<typeof aQuorumName>;
 const aQuorumName = aWord("preferred", "alternate");
 
 /**
- * A person has taken it on himself that no other side runs the guest, and will not: nothing here can know that. It is for a quorum
- * or a site that is lost for good. The version jumps beyond all that a lost quorum may have counted to, so that whoever remembers
- * a record of that one believes the new one.
+ * A manual override, for a permanently lost quorum or site: an administrator asserts that no other side runs or will
+ * run the guest, which cannot be verified here. The version jumps past any that the lost quorum may have reached, so
+ * that the new record supersedes any cached one.
  */
 export type Override = ParsedBy<typeof anOverride>;
 const anOverride = aLenientObject({ ...auditFields, term: aNumber });
@@ -75,13 +75,13 @@ export const aQuorumRecord = aLenientObject({
   peerState: aWord("InSync", "Stale"),
   /** Epoch of the last declareInSync or handOver; 0 until the pair has been in sync. No rule of the quorum reads it. */
   epoch: aNumber,
-  /** The request that made this version. */
+  /** The request that created this version. */
   lastRequestId: aRequestId,
-  /** Set where the record is not in force any more: it went on at the other quorum. */
+  /** Set on a frozen record: the quorum that it has moved to. */
   movedTo: optional(aQuorumName),
-  /** The last time that a person decided instead of the rules; stays for whoever asks what happened. */
+  /** The latest manual override, retained for auditing. */
   override: optional(anOverride),
-  /** Of a frozen record: the nodes that the VM has now. They count instead of `owner` and `peer`. */
+  /** On a frozen record: the VM's current nodes, which take precedence over `owner` and `peer`. */
   reservedFor: optional(twoNodes),
 });
 
@@ -94,20 +94,20 @@ const aChange = aLenientVariant({
   handOver: { epoch: aNumber },
   replacePeer: { peer: aNode },
   /**
-   * With `reserveWith`, the record is at `to` already, and its nodes are the caller and that one. This is no tag of its own because
+   * With `reserveWith`, the record is at `to` already, and its nodes are the caller and that one. This is not a separate tag because
    * an older quorum closes the connection on an unknown tag, but only refuses this.
    */
   moveAway: { to: aQuorumName, reserveWith: optional(aNode) },
   /** `record` as it was frozen at the other quorum. */
   settle: { record: aQuorumRecord },
-  /** `term` is the latest that anybody knows of. */
+  /** `term` is the latest known term. */
   force: { peer: aNode, term: aForcedTerm, override: aLenientObject(auditFields) },
 });
 
 export type QuorumRequest = ParsedBy<typeof aQuorumRequest>;
 export const aQuorumRequest = aLenientObject({
   guest: aGuestName,
-  /** The node that asks; the service checks it against the certificate. */
+  /** The requesting node; the service checks it against the certificate. */
   by: aNode,
   requestId: aRequestId,
   /** The version the decision is based on; 0 while there is no record. */
@@ -117,7 +117,7 @@ export const aQuorumRequest = aLenientObject({
 
 export type QuorumRefusal = ParsedBy<typeof aQuorumRefusal>;
 export const aQuorumRefusal = aWord(
-  /** The record has moved on; decide anew on the one that is returned. */
+  /** The record has changed; decide again based on the returned one. */
   "VersionMismatch",
   "NoRecord",
   "RecordExists",
@@ -125,7 +125,7 @@ export const aQuorumRefusal = aWord(
   "NotPeer",
   /** The peer's copy is not complete, so it must not run. */
   "PeerStale",
-  /** The record goes on at the other quorum. */
+  /** The record has moved to the other quorum. */
   "Moved",
 );
 
@@ -133,15 +133,15 @@ export type QuorumDecision =
   | { readonly tag: "granted"; readonly record: QuorumRecord; readonly changed: boolean }
   | { readonly tag: "refused"; readonly reason: QuorumRefusal; readonly record: QuorumRecord | undefined };
 
-/** What the side that has asked learns. */
+/** The result as seen by the requesting side. */
 export type QuorumOutcome =
   | QuorumDecision
-  /** Certainly not carried out: no quorum could be reached, or this side's disks lacked something. */
+  /** Definitely not applied: no quorum was reachable, or this side's disks were incomplete. */
   | { readonly tag: "unreachable" }
-  /** Sent, no answer: it may have been carried out, or may be yet. */
+  /** Sent without a response: it may have been applied, or still may be. */
   | { readonly tag: "unknown" };
 
-/** What becomes of `request` on the present record. */
+/** Evaluates `request` against the current record. */
 export function decideQuorumRequest(record: QuorumRecord | undefined, request: QuorumRequest): QuorumDecision {
   const { change, by } = request;
   if (!mayChangeRecord(record, by)) {
@@ -163,7 +163,7 @@ export const unlessPlaceholder = (record: QuorumRecord | undefined): QuorumRecor
 /** Not a valid node name, so that an older engine cannot settle a placeholder. */
 const NOBODY = "-";
 
-/** A replaced node is a third node too, and learns from the reason that it has to look at the record again. */
+/** A replaced node is a third node too, and learns from the reason that it has to read the record again. */
 function explainToThirdNode(
   record: QuorumRecord | undefined,
   { change, expectedVersion }: QuorumRequest,
@@ -216,7 +216,7 @@ function decideMembersRequest(record: QuorumRecord | undefined, request: QuorumR
   return decideChange(record, request);
 }
 
-/** After a hand-over the record names the maker as the peer, after most other changes as the owner. */
+/** After a hand-over the record names the requester as the peer, after most other changes as the owner. */
 function wasMadeBy(record: QuorumRecord, { change, by }: QuorumRequest): boolean {
   if (change.tag === "moveAway" || change.tag === "settle") {
     return isSide(record, by);
@@ -261,8 +261,8 @@ function decideChange(record: QuorumRecord, request: QuorumRequest): QuorumDecis
 }
 
 /**
- * Only what is newer than all that was here before; a late repetition of an earlier move finds a later version. A live record that
- * is older is one that a person gave up.
+ * Adopts a frozen record only if it is newer than the stored one, so a delayed duplicate of an earlier move is refused.
+ * An older live record is one that an override abandoned.
  */
 function decideSettle(present: QuorumRecord | undefined, request: QuorumRequest, frozen: QuorumRecord): QuorumDecision {
   const isFree = present === undefined || present.version < frozen.version;

@@ -1,30 +1,30 @@
 /**
- * Two quorums for one guest, a preferred and an alternate one, each a store of its own: which of them is in force.
+ * Active quorum selection for a guest with a preferred and an alternate quorum, each with its own store.
  *
- * A compare-and-set holds on one store only, so at any time one of them decides and the other does not. Which one is part of the
- * record itself, and to change it is a compare-and-set at the one in force like every other change:
+ * A compare-and-set covers only one store, so only one quorum is active at a time. The record itself states which, and
+ * changing that is an ordinary compare-and-set at the active quorum:
  *
  *   preferred:  version 7, live      moveAway -> version 8, movedTo alternate: frozen, refuses everything from here on
- *   alternate:  nothing                                     settle -> version 9, live: what was frozen, word for word
+ *   alternate:  nothing                                     settle -> version 9, live: an exact copy of the frozen record
  *
- * Between the two nobody decides, and whoever reads both and finds only the frozen record does the second step; done twice, late, or
- * by both sides it changes nothing, for it is refused where there is something newer. So, whatever is lost, late or repeated:
+ * Between the two steps neither is active. Any reader that finds only the frozen record performs the second step, which
+ * is idempotent because it is refused if a newer record exists. So despite lost, delayed or duplicated messages:
  *
- * - at most one of the two records is live, and its version is higher than any before it, wherever that was;
- * - between two live records nothing but the version has changed.
+ * - at most one of the two records is live, and its version is higher than any earlier one at either quorum;
+ * - a move changes nothing but the version.
  *
- * For the sides' machines the two are therefore one quorum whose version sometimes counts on by itself. Both properties are checked
- * to the end in test/model/seats.test.ts; that the machines bear such a version is checked by the exhaustive model.
+ * The state machines therefore see one quorum whose version sometimes increases spontaneously. test/model/seats.test.ts
+ * checks both properties exhaustively, and the exhaustive model checks that the state machines tolerate such versions.
  *
- * A live record that is read is the one in force, without asking the other quorum. A frozen or missing one says nothing alone.
+ * A live record is authoritative without reading the other quorum. A frozen or missing one is inconclusive by itself.
  *
- * Why the one that is gone cannot be left without it: it may come back, or be cut off from one side only, and would let each side
- * have a quorum of its own. The move is for a quorum that one site does not see any more, or that is to be shut down; it is made
- * while it can still be. After the loss of the one in force a healthy pair goes on and no failover is possible, as with one quorum;
- * a person who knows that it never comes back may force a record at the other one (quorum-record.ts, Override).
+ * A move needs the active quorum: an unreachable one may return, or be partitioned from one side only, which would give
+ * each side its own quorum. So the record is moved early, when one site loses contact or before a shutdown. If the
+ * active quorum is lost, a healthy pair continues but cannot fail over, as with a single quorum. An administrator who
+ * knows that the loss is permanent may force a record at the other one (quorum-record.ts, Override).
  *
- * Should it come back all the same, its record still looks live. Whoever reads both sees that it is the older one, also while the
- * forced one is frozen on its way there; that one is settled over it.
+ * If it returns anyway, its record still looks live. A reader of both sees that it is older, even while the forced
+ * record is frozen for a move there, which then overwrites it.
  */
 import { type QuorumRecord, type QuorumSeat, unlessPlaceholder } from "./quorum-record.ts";
 
@@ -35,16 +35,16 @@ export type SeatReadings = { readonly [Seat in QuorumSeat]: SeatReading };
 
 export type SeatFinding =
   | { readonly tag: "inForce"; readonly seat: QuorumSeat; readonly record: QuorumRecord }
-  /** Half of a move is done: `seat` is to take up what is frozen at the other one. */
+  /** A move is incomplete: this quorum must adopt the record that is frozen at the other one. */
   | { readonly tag: "settle"; readonly seat: QuorumSeat; readonly frozen: QuorumRecord; readonly version: number }
-  /** The guest has no record; its first is made at the preferred quorum. */
+  /** The guest has no record; its first is created at the preferred quorum. */
   | { readonly tag: "none" }
-  /** The quorum that would know does not answer. */
+  /** The quorum that has the information does not respond. */
   | { readonly tag: "unknown" };
 
 export const otherSeat = (seat: QuorumSeat): QuorumSeat => (seat === "preferred" ? "alternate" : "preferred");
 
-/** Whether the record is the one that counts. */
+/** Returns true if the record exists and is not frozen. */
 export const isLive = (record: QuorumRecord | undefined): record is QuorumRecord =>
   record !== undefined && record.movedTo === undefined;
 
@@ -52,7 +52,7 @@ export function findSeat(readings: SeatReadings): SeatFinding {
   const preferred = recordOf(readings.preferred);
   const newest = findNewest(preferred, recordOf(readings.alternate));
   if (newest === undefined) {
-    // A first record is made nowhere else, so where the preferred quorum has none there never was one.
+    // The first record is always created at the preferred quorum, so if that has none, there never was one.
     return { tag: readings.preferred.tag === "read" ? "none" : "unknown" };
   }
   return isLive(newest)
@@ -73,12 +73,12 @@ function findHalf(readings: SeatReadings, frozen: QuorumRecord): SeatFinding {
 const recordOf = (reading: SeatReading): QuorumRecord | undefined =>
   reading.tag === "read" ? unlessPlaceholder(reading.record) : undefined;
 
-/** What the two sides of a guest see of its quorums; undefined while a side does not say. */
+/** Reachability of a guest's quorums from one side; undefined while not reported. */
 export type SeatSight = { readonly [Seat in QuorumSeat]: boolean | undefined };
 
 /**
- * Which quorum a guest should have: the one that both of its sides reach, the preferred one if they reach both. With no such one
- * it stays where it is. `settledForMs`: since the last move; one in a minute is enough for a quorum that comes and goes.
+ * Chooses the quorum that both sides can reach: the preferred one if both qualify, the current one if neither does.
+ * Moves are limited to one per minute, in case a quorum flaps.
  */
 export function chooseSeat(present: QuorumSeat, sights: readonly SeatSight[], settledForMs: number): QuorumSeat {
   const isSeen = (seat: QuorumSeat): boolean => sights.length === 2 && sights.every((sight) => sight[seat] === true);

@@ -1,4 +1,4 @@
-/** Which reason a standby gives to a primary that it does not take. */
+/** The reasons with which a standby refuses a primary. */
 import { expect, test } from "@jest/globals";
 import { buildSide, holding, record } from "../../../test/fixtures/replication/protocol-side.ts";
 import { PROTOCOL_VERSION } from "./messages.ts";
@@ -9,7 +9,7 @@ const shape = { qemuVersion: "10.0.0", machine: "q35", ramBlocks: [], disks: [],
 test.each([
   ["q35", "TakeoverPending"],
   ["pc", "MachineMismatch"],
-])("while it asks for the guest, a primary with the machine type %s hears %s", (machine, code) => {
+])("during a takeover request, a primary with the machine type %s receives %s", (machine, code) => {
   const standby = { ...buildSide("b", holding, ["one"], 8), shape };
   const asking = step(standby, { tag: "received", link: "one", message: { tag: "guestDied", epoch: 8 } }).side;
   const hello = { tag: "hello", version: PROTOCOL_VERSION, guest: "web", node: "a", term: 2 } as const;

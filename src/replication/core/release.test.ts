@@ -1,4 +1,4 @@
-/** A guest that is to run on unprotected: what its owner does first, state by state, and that the other side does nothing. */
+/** Removing protection: the owner's behaviour in each state. The other side does nothing. */
 import { describe, expect, test } from "@jest/globals";
 import { buildSide, holding, record, session } from "../../../test/fixtures/replication/protocol-side.ts";
 import { type QuorumRecord } from "./quorum-record.ts";
@@ -29,8 +29,8 @@ function tell(
 const tags = (effects: readonly Effect[]): readonly string[] => effects.map(({ tag }) => tag);
 const release: SideEvent = { tag: "releaseAsked" };
 
-describe("the owner that is to release its guest", () => {
-  test("ends at once where it runs alone, its output open", () => {
+describe("an owner that releases its guest", () => {
+  test("exits immediately with open output if it runs alone", () => {
     const { side, effects } = tell(sideIn({ tag: "alone", last: null }), release);
     expect(side.state).toEqual({ tag: "ended", reason: "released" });
     expect(effects.filter(({ tag }) => tag === "openOutput" || tag === "exit")).toEqual([
@@ -39,7 +39,7 @@ describe("the owner that is to release its guest", () => {
     ]);
   });
 
-  test("throws a copy away that nobody has declared, and ends", () => {
+  test("discards an undeclared copy and exits", () => {
     const { side, effects } = tell(
       sideIn({
         tag: "syncing",
@@ -55,7 +55,7 @@ describe("the owner that is to release its guest", () => {
     expect(tags(effects)).toEqual(["endSession", "closeLink", "openOutput", "exit"]);
   });
 
-  test("gives a standby in sync up first: the quorum's leave, then output, then the end", () => {
+  test("first drops an in-sync standby: gets the quorum's permission, opens the output, then exits", () => {
     const asked = tell(sideIn({ tag: "protected", session, link: "one", mode, epochs, isResuming: false }), release);
     expect(asked.side.state).toMatchObject({
       role: "primary",
@@ -128,7 +128,7 @@ describe("the owner that is to release its guest", () => {
     },
     { tag: "coldWaiting", asking: true },
     { tag: "booting" },
-  ])("waits for what is under way while it is $tag", (state) => {
+  ])("waits for the pending operation while it is $tag", (state) => {
     const side = sideIn(state);
     expect(tell(side, release)).toEqual({ side, effects: [] });
   });
@@ -147,7 +147,7 @@ describe("a hand-over that takes too long", () => {
   } as const;
   const stay: SideEvent = { tag: "stayAsked" };
 
-  test("is given up: the guest goes on here with the quorum's leave, and only then its engine ends", () => {
+  test("is aborted: the guest resumes here with the quorum's permission before its engine exits", () => {
     const asked = tell(sideIn({ ...handingOver, asked: false }), stay, release);
     expect(asked.side.state).toMatchObject({ tag: "arbitrating", paused: true });
     const ask = asked.effects.find((effect) => effect.tag === "askQuorum");
@@ -160,13 +160,13 @@ describe("a hand-over that takes too long", () => {
     expect(tags(effects)).toContain("resumeGuest");
   });
 
-  test("is finished when the quorum was asked for it", () => {
+  test("is completed if the quorum request was already sent", () => {
     const side = sideIn({ ...handingOver, asked: true });
     expect(tell(side, stay)).toEqual({ side, effects: [] });
   });
 });
 
-test("a standby that is to release the guest goes on as it is: it is not its to release", () => {
+test("a standby ignores a release request", () => {
   const side = buildSide("b", holding, ["one"], 9);
   expect(tell(side, release)).toEqual({ side, effects: [] });
 });

@@ -1,4 +1,4 @@
-/** A standby's engine that is asked to stop, and the one that finds its QEMU waiting. */
+/** Engine replacement on a standby: the old engine stops, and the new one adopts the waiting QEMU. */
 import { describe, expect, test } from "@jest/globals";
 import { buildSide, holding, record, session } from "../../../test/fixtures/replication/protocol-side.ts";
 import { type Holding, PROTOCOL_VERSION } from "./messages.ts";
@@ -16,7 +16,7 @@ const hello: SideEvent = {
 const takeAll = (side: Side, events: readonly SideEvent[]): Side =>
   events.reduce((before, event) => step(before, event).side, side);
 
-/** The next engine of node b, greeted by the primary; `holds`: what it found in its QEMU. */
+/** Starts node b's next engine and sends it the primary's hello; `holds`: the epoch found in its QEMU. */
 function greet(holds: Holding | null): Step {
   const mode = "FaultTolerant";
   const fresh = startSide({ guest: "web", node: "b", peer: "a", createsRecord: false, mode, nonce: "m" });
@@ -35,7 +35,7 @@ const listSent = ({ effects }: Step): readonly unknown[] =>
 describe("a standby that is asked to stop", () => {
   const leaving = step(buildSide("b", holding, ["one", "two"], 8), { tag: "stopAsked" });
 
-  test("lets the primary go before it leaves the next engine a note of what it holds", () => {
+  test("disconnects from the primary before it saves its position for the next engine", () => {
     expect(leaving.effects).toEqual([
       { tag: "closeLink", link: "one" },
       { tag: "closeLink", link: "two" },
@@ -44,7 +44,7 @@ describe("a standby that is asked to stop", () => {
     expect(step(leaving.side, { tag: "holdingKept" }).side.state).toEqual({ tag: "ended", reason: "stopped" });
   });
 
-  test("has no claim to the guest any more, and takes no session", () => {
+  test("can no longer take over, and accepts no session", () => {
     const deaf = takeAll(leaving.side, [{ tag: "linkDown", link: "one", by: "closed" }]);
     const greeted = step(takeAll(deaf, [{ tag: "linkDown", link: "two", by: "closed" }]), hello);
     expect(greeted.effects).toMatchObject([{ tag: "send", message: { code: "NotStandby" } }, { tag: "closeLink" }]);
@@ -61,24 +61,24 @@ describe("a standby that is asked to stop", () => {
     expect(step(asked.side, { tag: "received", link: "one", message }).side.state.tag).toBe("activating");
   });
 
-  test("leaves at once where it holds nothing", () => {
+  test("exits immediately if it has no state", () => {
     const waiting = buildSide("b", { role: "standby", tag: "waiting", ready: true, holds: null }, [], 0);
     expect(step(waiting, { tag: "stopAsked" }).side.state).toEqual({ tag: "ended", reason: "stopped" });
   });
 });
 
 describe("the next engine", () => {
-  test.each([held, null])("tells the primary what was left in its QEMU: %j", (holds) => {
+  test.each([held, null])("reports the position of its adopted QEMU to the primary: %j", (holds) => {
     expect(listSent(greet(holds))).toMatchObject([{ tag: "welcome", holds, disksKnown: holds !== null }]);
   });
 
-  test("does not ask for the guest on the strength of that", () => {
+  test("does not request a takeover based on that position", () => {
     const alone = step(greet(held).side, { tag: "linkDown", link: "one", by: "silent" });
     expect(alone.effects.map(({ tag }) => tag)).toEqual(["startTimer"]);
     expect(alone.side.timers).toEqual(["look"]);
   });
 
-  test("forgets it with the first frame of another session", () => {
+  test("discards the position at the first frame of another session", () => {
     const full = { tag: "full" } as const;
     const message = { tag: "syncBegin", session: "2.n.2", ram: full, disks: full } as const;
     const broken = takeAll(greet(held).side, [
@@ -90,7 +90,7 @@ describe("the next engine", () => {
   });
 });
 
-test("a side that was handed the guest reads the record until it knows its term, though the quorum is away for a while", () => {
+test("after a hand-over the new owner polls the record until it has its term, despite a quorum outage", () => {
   const message = { tag: "handOver", session, epoch: 8, term: 3 } as const;
   const told = step(buildSide("b", holding, ["one"], 8), { tag: "received", link: "one", message });
   expect(told.effects.map(({ tag }) => tag)).toContain("readRecord");
@@ -120,18 +120,18 @@ describe("the beginning of a session", () => {
   });
 });
 
-describe("the news that the guest's QEMU died", () => {
+describe("the guestDied message", () => {
   const standby = buildSide("b", holding, ["one", "two"], 8);
   const hear = (told?: string): string => {
     const message = { tag: "guestDied", epoch: 7, ...(told === undefined ? {} : { session: told }) } as const;
     return step(standby, { tag: "received", link: "two", message }).side.state.tag;
   };
 
-  test("has the standby of its session ask for the guest, and no other: a cut link may have kept it back", () => {
+  test("triggers a takeover request only in its own session, because a partition may have delayed it", () => {
     expect([hear(session), hear(), hear("2.n.0")]).toEqual(["asking", "asking", "holding"]);
   });
 
-  test("names the session, and is not told where there is none", () => {
+  test("names the session, and is not sent without one", () => {
     const epochs = { first: 5, captured: 8, acked: 8 };
     const claim = { session, link: "one", mode: "FaultTolerant", epochs, isResuming: false } as const;
     const die = (side: Side): readonly unknown[] => listSent(step(side, { tag: "guestDied" }));

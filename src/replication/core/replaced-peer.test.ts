@@ -1,4 +1,4 @@
-/** A pair that got another standby's node: its owner tells the quorum, for until then the new node is no side of the guest. */
+/** Peer replacement: the new standby node is not part of the pair until the owner updates the quorum record. */
 import { expect, test } from "@jest/globals";
 import { decideQuorumRequest, type QuorumRecord } from "./quorum-record.ts";
 import { startSide, step } from "./side.ts";
@@ -36,12 +36,12 @@ test.each(["running", "none"] as const)("the owner, whose guest is %s, gives the
   }
   const after = step(owner, { tag: "quorumAnswered", requestId: request.requestId, outcome: decision }).side;
   expect(after.state).toMatchObject({ tag: found === "running" ? "alone" : "booting" });
-  // Now the new node is a side, and the old one is none.
+  // The new node is now a member of the pair, and the old one is not.
   expect(start("c", "a", "none", decision.record).state).toMatchObject({ role: "standby" });
   expect(start("b", "a", "none", decision.record).state).toMatchObject({ tag: "ended", reason: "failed" });
 });
 
-test("an owner whose peer is the record's asks to run alone", () => {
+test("an owner whose peer matches the record requests runAlone", () => {
   expect(start("a", "b", "running", record).ask?.request.change).toEqual({ tag: "runAlone" });
 });
 

@@ -1,4 +1,4 @@
-/** A session whose link is lost while another one is up: it goes on there, and nobody was ever without protection. */
+/** Session resumption on another link after the data link fails, without loss of protection. */
 import { describe, expect, test } from "@jest/globals";
 import { buildSide, holding, session } from "../../../test/fixtures/replication/protocol-side.ts";
 import { type Message } from "./messages.ts";
@@ -17,17 +17,17 @@ const lose = (side: Side, link = "one"): Step => step(side, { tag: "linkDown", l
 const hear = (side: Side, message: Message, link = "two"): Step => step(side, { tag: "received", link, message });
 const tags = (effects: readonly Effect[]): readonly Effect["tag"][] => effects.map(({ tag }) => tag);
 
-describe("a primary that loses the link of its data", () => {
+describe("a primary that loses its data link", () => {
   const resuming = lose(sideIn("a", protectedState));
 
-  test("asks the standby on another one how far it came, and the quorum nothing", () => {
+  test("queries the standby's position on another link, without a quorum request", () => {
     expect(resuming.side.state).toMatchObject({ tag: "protected", link: "two", isResuming: true });
     expect(resuming.effects).toContainEqual({ tag: "send", link: "two", message: { tag: "resume", session } });
     expect(tags(resuming.effects)).not.toContain("askQuorum");
     expect(tags(resuming.effects)).not.toContain("endSession");
   });
 
-  test("goes on from there: what was acknowledged and not heard is released, the rest is sent again", () => {
+  test("resumes from there: releases epochs whose acks were lost, and resends the rest", () => {
     const { side, effects } = hear(resuming.side, { tag: "resumed", session, epoch: 8 });
     expect(side.state).toMatchObject({ tag: "protected", isResuming: false, epochs: { captured: 9, acked: 8 } });
     expect(effects).toContainEqual({ tag: "releaseOutput", throughEpoch: 8 });
@@ -48,7 +48,7 @@ describe("a primary that loses the link of its data", () => {
       { tag: "received", link: "two", message: { tag: "stale", session, reason: "another" } },
     ],
     ["what was sent can never become whole", { tag: "sessionFailed", session }],
-  ])("asks the quorum when %s", (_, event) => {
+  ])("requests arbitration when %s", (_, event) => {
     const { side, effects } = step(resuming.side, event);
     expect(side.state).toMatchObject({ tag: "arbitrating" });
     expect(tags(effects)).toContain("askQuorum");
@@ -57,17 +57,17 @@ describe("a primary that loses the link of its data", () => {
   test.each([
     ["epochs that were never captured", 10],
     ["fewer epochs than it has acknowledged", 6],
-  ])("does not believe a standby that claims %s", (_, epoch) => {
+  ])("ignores a standby that claims %s", (_, epoch) => {
     const { side, effects } = hear(resuming.side, { tag: "resumed", session, epoch });
     expect(side.state).toMatchObject({ isResuming: true, epochs });
     expect(effects).toEqual([]);
   });
 
-  test("takes no word for one that was asked for on another link", () => {
+  test("ignores a response that arrives on another link", () => {
     expect(hear(resuming.side, { tag: "resumed", session, epoch: 8 }, "one").effects).toEqual([]);
   });
 
-  test("hands over as asked, once the standby has the last epoch", () => {
+  test("hands over as requested, once the standby has the last epoch", () => {
     const asked = step(resuming.side, { tag: "switchoverAsked" }).side;
     const captured = step(asked, { tag: "captured", session, epoch: 10, final: true }).side;
     const resumed = hear(captured, { tag: "resumed", session, epoch: 9 });
@@ -83,16 +83,16 @@ describe("a primary that loses the link of its data", () => {
       ["one", "two"],
     ],
     ["the level is HighAvailability", { ...protectedState, mode: "HighAvailability" }, ["one", "two"]],
-  ])("has lost the standby where %s", (_, state, links) => {
+  ])("has lost the standby if %s", (_, state, links) => {
     expect(lose(sideIn("a", state, links)).side.state).toMatchObject({ tag: "arbitrating" });
   });
 });
 
-describe("a standby that is asked to go on on another link", () => {
+describe("a standby that receives resume on another link", () => {
   test.each([
     ["one that is still up here", "one"],
     ["one that is gone here as well", null],
-  ])("throws away what is not whole and says what it holds, for %s", (_, link) => {
+  ])("discards incomplete epochs and reports its position, for %s", (_, link) => {
     const { side, effects } = hear(sideIn("b", { ...holding, link }), { tag: "resume", session });
     expect(side.state).toMatchObject({ tag: "holding", link: "two", epoch: 8 });
     expect(effects).toEqual([
@@ -105,7 +105,7 @@ describe("a standby that is asked to go on on another link", () => {
     ["has begun anew", { role: "standby", tag: "waiting", ready: true, holds: null }],
     ["holds another session", { ...holding, session: "2.n.0" }],
     ["is being copied to", { role: "standby", tag: "receiving", session, link: "one", term: 2 }],
-  ])("says at once that it cannot when it %s", (_, state) => {
+  ])("immediately reports itself stale when it %s", (_, state) => {
     const { side, effects } = hear(sideIn("b", state), { tag: "resume", session });
     expect(side.state).toEqual(state);
     expect(effects).toMatchObject([{ tag: "send", link: "two", message: { tag: "stale", session } }]);

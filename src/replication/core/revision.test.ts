@@ -5,7 +5,7 @@ import { fitMessage, PROTOCOL_REVISION } from "./revision.ts";
 test.each<readonly [Message, number, Message]>([
   [{ tag: "heartbeat", sequence: 1, echo: 2, waitedUs: 3 }, 2, { tag: "heartbeat", sequence: 1, echo: 2 }],
   [{ tag: "guestDied", epoch: 7, session: "2.n.1" }, 3, { tag: "guestDied", epoch: 7 }],
-])("%j is told without what is new in it to a peer from before revision %i", (message, revision, old) => {
+])("%j is sent without its new fields to a peer older than revision %i", (message, revision, old) => {
   expect(fitMessage(message, revision - 1)).toEqual(old);
   expect(fitMessage(message, 0)).toEqual(old);
   expect(fitMessage(message, revision)).toEqual(message);

@@ -1,9 +1,9 @@
 /**
- * What the wire has learnt since PROTOCOL_VERSION. That number stays, for the engines of a pair are upgraded one after the
- * other and have to understand each other meanwhile: what a revision brought is sent only over a connection that has it.
+ * Protocol revisions: compatible extensions of PROTOCOL_VERSION. That number stays, because a pair's engines are upgraded one after the
+ * other and must interoperate meanwhile: an extension is used only on a connection that has negotiated it.
  *
- * The two ends agree when they connect, by the application protocol of TLS (ALPN, RFC 7301): the client names every revision
- * that it knows, the server takes the newest of them that it knows as well. An end from before there were revisions takes no
+ * The two ends negotiate in the TLS handshake (ALPN, RFC 7301): the client offers every revision
+ * that it supports, and the server selects the newest common one. A peer that predates revisions takes no
  * part in that, and the connection has revision 0.
  *
  *   0  nothing
@@ -19,13 +19,13 @@ import { REVISION_PREFIX } from "../../lib/alpn.ts";
 
 export const PROTOCOL_REVISION = 6;
 
-/** The first revision in which a standby can be asked what it holds. */
+/** The first revision in which a standby can be verified. */
 export const VERIFICATION_REVISION = 1;
 
-/** The first revision in which a heartbeat says how long its echo has waited. */
+/** The first revision in which a heartbeat reports how long its echo has waited. */
 const ROUND_TRIP_REVISION = 2;
 
-/** The first revision in which the news of a guest's death says which session it ends. */
+/** The first revision in which guestDied names its session. */
 const DEATH_SESSION_REVISION = 3;
 
 /** The first revision in which the replicas compare their CPUs. */
@@ -49,7 +49,7 @@ export function withoutGeneration(message: Message): Message {
   return message;
 }
 
-/** The message as a peer of that revision knows it: it refuses fields that it has never heard of. */
+/** Removes the fields that a peer of that revision does not know and would refuse. */
 export function fitMessage(full: Message, revision: number): Message {
   const message = revision < GENERATION_REVISION ? withoutGeneration(full) : full;
   if (message.tag === "heartbeat" && revision < ROUND_TRIP_REVISION) {
@@ -73,7 +73,7 @@ export const RECOVERY_REVISION = 3;
 /** The first revision in which the other side's guest can be frozen for a recovery point. */
 export const FREEZE_REVISION = 4;
 
-/** As both ends give them to TLS, the newest first. Revision 0 is always among them: without a common one TLS refuses. */
+/** ALPN protocol names, newest first. Revision 0 is always included, because the handshake fails without a common one. */
 export const REVISION_PROTOCOLS: readonly string[] = Array.from(
   { length: PROTOCOL_REVISION + 1 },
   (_, index) => `${REVISION_PREFIX}${PROTOCOL_REVISION - index}`,

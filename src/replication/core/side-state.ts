@@ -1,9 +1,8 @@
 /**
- * The state of one side of a pair, what can happen to it and what it wants done: the vocabulary of side.ts, primary.ts and
- * standby.ts.
+ * States, events and effects of the state machine in side.ts, primary.ts and standby.ts. Their tags are stored in traces.
  *
- * The machine has no clock. Time comes in as `timerFired` of a timer it started, so that the exhaustive model may let any
- * armed timer fire at any moment; liveness.ts, which has the clock, turns heartbeats into `linkUp` and `linkDown`.
+ * The state machine has no clock. Time enters only as `timerFired`, so that the exhaustive model can fire any armed
+ * timer at any moment. liveness.ts turns heartbeats into `linkUp` and `linkDown`.
  */
 import { type Generation, type RecordConflict } from "./generation.ts";
 import {
@@ -17,58 +16,62 @@ import {
 } from "./messages.ts";
 import { type QuorumOutcome, type QuorumRecord, type QuorumRequest } from "./quorum-record.ts";
 
-/** The timers a side may have armed; each at most once. Lengths in timing.ts. */
+/** The timers a side may have armed; each at most once. Durations are in timing.ts. */
 export type TimerName =
-  /** Ask the quorum again. */
+  /** Retry the quorum request. */
   | "retry"
-  /** Without a peer: look at the record again, it may have changed. */
+  /** Without a peer: poll the record, which may have changed. */
   | "look"
-  /** Standby: all links are gone; a living primary asks before this ends. */
+  /** Standby: all links are down; a live primary contacts the quorum before this expires. */
   | "grace"
-  /** An impaired primary that lost its standby waits, so that a healthy standby that is only cut off can ask first. */
+  /**
+   * An impaired primary that lost its standby waits, so that a healthy but partitioned standby reaches the quorum first.
+   */
   | "yield"
-  /** Primary: an epoch waits too long for its acknowledgement. */
+  /** Primary: an epoch's acknowledgement has timed out. */
   | "ackOverdue"
-  /** Primary: output has been held too long with no answer from the quorum. */
+  /** Primary: output has been buffered too long without a response from the quorum. */
   | "heldTooLong"
   /** Owner without a guest: time for a standby that holds its memory to take over. */
   | "coldGrace";
 
-/** Why the last link went, which decides how long a standby waits before it asks. */
+/** The cause of the last link's loss, which determines a standby's grace period. */
 export type LostBy = "closed" | "silent";
 
-/** What a new engine found of its guest. */
+/** The state in which a new engine found its guest. */
 export type FoundGuestState = "none" | "incoming" | "running";
 
-/** A request that was put to the quorum and has no definite answer yet. */
+/** A quorum request without a definite response yet. */
 export type Ask = {
   readonly request: QuorumRequest;
-  /** The shell is carrying it now. */
+  /** The shell is currently sending it or awaiting the response. */
   readonly underWay: boolean;
-  /** An earlier attempt may have been carried out although no answer came. */
+  /** An earlier attempt may have been applied although no response arrived. */
   readonly mayBeDelivered: boolean;
 };
 
 /**
- * The epochs of a session as the primary sees them; `first` is the one that made the standby's state complete. In a session of
- * HighAvailability an epoch is some writes of the guest, which have their answer when it is acknowledged.
+ * A session's epochs as the primary sees them; `first` completed the standby's state. In HighAvailability an epoch is a
+ * batch of guest writes, which complete when it is acknowledged.
  */
 export type EpochProgress = { readonly first: number; readonly captured: number; readonly acked: number };
 
-/** What the last session's standby is known to hold; of a session of HighAvailability that is the disks alone. */
+/** The standby's known position in the last session. In HighAvailability it covers only the disks. */
 export type LastReceived = Holding & { readonly mode: AvailabilityMode };
 
 type InSession = { readonly session: SessionId; readonly link: string; readonly mode: AvailabilityMode };
 
-/** `isResuming`: the link that carried the session is lost, and the standby was asked on this one how far it came. */
+/** `isResuming`: the data link was lost, and the standby's position has been requested on this one. */
 type WithClaim = InSession & { readonly epochs: EpochProgress; readonly isResuming: boolean };
 
 export type PrimaryState =
-  /** The quorum knows that nobody else may run: output passes. */
+  /** The quorum forbids a takeover, so output is open. */
   | { readonly tag: "alone"; readonly last: LastReceived | null }
-  /** First copy or resync, the guest running. `held`: still without the quorum's leave to run alone, output stays held. */
+  /**
+   * Initial copy or resync while the guest runs. `held`: there is no permission to run alone yet, so output stays buffered.
+   */
   | (InSession & { readonly tag: "syncing"; readonly held: boolean; readonly copied: boolean })
-  /** Epochs run, the quorum has not said InSync yet. `asked`: it may have. */
+  /** Epochs are running, but InSync is not confirmed. `asked`: it may already be granted. */
   | (InSession & {
       readonly tag: "declaring";
       readonly held: boolean;
@@ -76,16 +79,16 @@ export type PrimaryState =
       readonly asked: boolean;
     })
   | (WithClaim & { readonly tag: "protected" })
-  /** The standby is lost, the quorum asked for leave to run alone; output held. */
+  /** The standby is lost, and permission to run alone is requested; output is buffered. */
   | { readonly tag: "arbitrating"; readonly last: LastReceived | null; readonly paused: boolean }
-  /** Planned switchover: the guest stands still at `epoch` (0 until captured). */
+  /** Planned switchover: the guest is paused at `finalEpoch` (0 until captured). */
   | (WithClaim & {
       readonly tag: "handingOver";
       readonly finalEpoch: number;
       readonly asked: boolean;
       readonly lost: boolean;
     })
-  /** Owner of the last term, its guest gone, the record InSync: a standby that holds the memory goes first. */
+  /** The owner's guest is gone and the record is InSync: a standby that has the memory gets priority. */
   | { readonly tag: "coldWaiting"; readonly asking: boolean }
   /** The peer has writes that these disks lack. The VM is paused until an override later than `overrideTerm` selects a replica. */
   | { readonly tag: "diverged"; readonly overrideTerm: number }
@@ -93,12 +96,12 @@ export type PrimaryState =
   | { readonly tag: "booting" };
 
 export type StandbyState =
-  /** Listening, or (`ready` false) until QEMU waits for its state. `holds`: what an engine before this one has left in it. */
+  /** Listening, or (`ready` false) starting QEMU. `holds`: the position that a previous engine left in it. */
   | { readonly tag: "waiting"; readonly ready: boolean; readonly holds: Holding | null }
   | { readonly tag: "receiving"; readonly session: SessionId; readonly link: string; readonly term: number }
   /**
-   * Complete at `epoch`: may take over. `link` null: the stream is gone, the state is not. `expectsGuest`: the primary's stands still
-   * for a hand-over.
+   * Complete at `epoch`, so it may take over. `link` is null if the stream was lost. `expectsGuest`: the primary has
+   * paused the guest for a hand-over.
    */
   | {
       readonly tag: "holding";
@@ -108,10 +111,10 @@ export type StandbyState =
       readonly epoch: number;
       readonly expectsGuest: boolean;
     }
-  /** The primary seems lost; reading the record (`ask` null) or asking for the guest. */
+  /** The primary seems lost; reading the record (`ask` null) or requesting the takeover. */
   | { readonly tag: "asking"; readonly session: SessionId; readonly term: number; readonly epoch: number }
   | { readonly tag: "activating"; readonly term: number; readonly epoch: number; readonly session: SessionId }
-  /** Asked to stop: without a claim any more, and the next engine is told what QEMU holds. */
+  /** Stopping: it can no longer take over, and saves QEMU's position for the next engine. */
   | { readonly tag: "leaving" };
 
 export type SideState =
@@ -127,9 +130,9 @@ export type Side = {
   readonly guest: string;
   readonly node: string;
   readonly peer: string;
-  /** Whether this node creates the record when there is none. */
+  /** True if this node creates the record when there is none. */
   readonly createsRecord: boolean;
-  /** The mode that is asked for now; a running session may still be in the other mode. */
+  /** The desired mode; a running session may still be in the other mode. */
   readonly mode: AvailabilityMode;
   /** Different for every engine process; part of request ids. */
   readonly nonce: string;
@@ -148,17 +151,17 @@ export type Side = {
   readonly timers: readonly TimerName[];
   /** The layout of this side's QEMU; null until there is a QEMU. */
   readonly shape: MachineLayout | null;
-  /** The highest epoch captured or received: epochs of a guest never go back. */
+  /** The highest epoch captured or received: epochs of a guest never decrease. */
   readonly epoch: number;
-  /** Sessions begun by this engine. */
+  /** Sessions started by this engine. */
   readonly sessionCount: number;
-  /** Something of this node is broken that the other one may have whole: a disk, the way to the clients. */
+  /** This node has a fault that the peer may not have, such as a failed disk or uplink. */
   readonly isImpaired: boolean;
   readonly state: SideState;
 };
 
 export type SideEvent =
-  /** First event, once: what the engine found. With "running" the guest is attached and its output is held. */
+  /** The first event. With "running" the guest is attached and its output is buffered. */
   | {
       readonly tag: "started";
       readonly found: FoundGuestState;
@@ -170,27 +173,27 @@ export type SideEvent =
   /** The quorum could not be read. */
   | { readonly tag: "recordUnread" }
   | { readonly tag: "quorumAnswered"; readonly requestId: string; readonly outcome: QuorumOutcome }
-  /** The QEMU of `startGuest` is attached: stopped, output held. `holds`: as `keepHolding` of an earlier engine left it. */
+  /** The QEMU of `startGuest` is attached and stopped, with output buffered. `holds`: saved by an earlier `keepHolding`. */
   | { readonly tag: "guestReady"; readonly shape: MachineLayout; readonly holds: Holding | null }
   | { readonly tag: "guestFailed" }
-  /** QEMU is gone, or its guest cannot go on (its disk or our engine's hold on it failed). */
+  /** QEMU has exited, or the guest cannot continue because its disk or the engine's attachment failed. */
   | { readonly tag: "guestDied" }
-  /** The guest switched itself off. */
+  /** The guest shut itself down. */
   | { readonly tag: "guestShutDown" }
   | { readonly tag: "linkUp"; readonly link: string }
   | { readonly tag: "linkDown"; readonly link: string; readonly by: LostBy }
   | { readonly tag: "received"; readonly link: string; readonly message: Message }
   /** Primary: the copy of `beginSync` or `copyMemory` has caught up; what is left goes with the first epoch. */
   | { readonly tag: "copied"; readonly session: SessionId }
-  /** Primary: the guest was stopped, everything of the epoch copied out, its output marked; shipping has begun. */
+  /** Primary: the guest was paused, the epoch copied and its output marked; the transfer has started. */
   | { readonly tag: "captured"; readonly session: SessionId; readonly epoch: number; readonly final: boolean }
-  /** Primary: what was sent of this session can never become a whole epoch; only another one can go on. */
+  /** Primary: this session can no longer complete an epoch, so a new one is needed. */
   | { readonly tag: "sessionFailed"; readonly session: SessionId }
-  /** Standby: every frame of the epoch is here. */
+  /** Standby: every frame of the epoch has been received. */
   | { readonly tag: "epochHeld"; readonly session: SessionId; readonly epoch: number }
-  /** Standby: what was received cannot be applied. */
+  /** Standby: the received data cannot be applied. */
   | { readonly tag: "applyFailed"; readonly session: SessionId; readonly reason: string }
-  /** Standby: the next engine will know, unless a disk does not take its last writes. */
+  /** Standby: the position is saved for the next engine, unless a disk failed its last writes. */
   | { readonly tag: "holdingKept" }
   | { readonly tag: "activated" }
   | { readonly tag: "activateFailed" }
@@ -199,55 +202,55 @@ export type SideEvent =
   /** This event is sent while the quorum can be reached, because a session may have to end for the change of mode. */
   | { readonly tag: "modeAsked"; readonly mode: AvailabilityMode }
   /**
-   * The guest is to run on here without a pair, for good. Said again after every event while it is wanted and the quorum can be
-   * reached: only who may let its output go unheld ends by it, and a protected side has to give its standby up first.
+   * Requests the removal of protection. Repeated after every event while the quorum is reachable, because only a side
+   * with open output can exit on it, and a protected side must first drop its standby.
    */
   | { readonly tag: "releaseAsked" }
-  /** Without effect on a standby that may be given the guest. It is sent again when that side is a standby anew, or protected. */
+  /** Ignored by a standby that may become the owner. It is repeated once that side is a standby again, or protected. */
   | { readonly tag: "stopAsked" }
-  /** A hand-over under way takes too long: the guest is to stay here. Without effect once the quorum was asked for it. */
+  /** Cancels a hand-over that takes too long. Ignored once the quorum request is sent. */
   | { readonly tag: "stayAsked" }
   | { readonly tag: "timerFired"; readonly timer: TimerName };
 
 /**
- * What the shell has to do, in this order, before it gives the machine the next event. None of them waits inside the machine:
- * what takes time answers with an event.
+ * An action that the shell runs, in order, before it delivers the next event. The state machine never blocks: slow
+ * actions complete with an event.
  */
 export type Effect =
   | { readonly tag: "readRecord" }
-  /** Answered by `quorumAnswered`, always. */
+  /** Always completes with `quorumAnswered`. */
   | { readonly tag: "askQuorum"; readonly request: QuorumRequest }
-  /** Arms a timer, anew when it was armed. */
+  /** Starts or restarts a timer. */
   | { readonly tag: "startTimer"; readonly timer: TimerName }
   | { readonly tag: "stopTimer"; readonly timer: TimerName }
   /** Dial the peer on every link (primary) or listen (standby); links of the other kind are closed. */
   | { readonly tag: "openLinks"; readonly as: "dial" | "listen" }
-  /** Ends one connection; answered by linkDown. */
+  /** Closes one connection; completes with linkDown. */
   | { readonly tag: "closeLink"; readonly link: string }
   | { readonly tag: "send"; readonly link: string; readonly message: Message }
   /**
-   * Start a QEMU, killing one that runs: from its disks, stopped (`primary`), or waiting for state (`standby`). One that has waited
-   * ever since it was started will do.
+   * Start a QEMU, killing any running one: from its disks and stopped (`primary`), or waiting for state (`standby`).
+   * One that has been waiting since its start is reused.
    */
   | { readonly tag: "startGuest"; readonly as: "primary" | "standby" }
   | { readonly tag: "killGuest" }
   | { readonly tag: "pauseGuest" }
   | { readonly tag: "resumeGuest" }
-  /** Let everything held leave, in order, and everything later pass. */
+  /** Release all buffered output in order, and stop buffering. */
   | { readonly tag: "openOutput" }
-  /** Hold what the guest sends from now on. */
+  /** Buffer the guest's output from now on. */
   | { readonly tag: "holdOutput" }
-  /** Let output pass for as long as the standby is certain to have been heard from, and not a moment longer; see output-gate.ts. */
+  /** Pass output only while the lease from the standby's heartbeats is valid; see output-gate.ts. */
   | { readonly tag: "leaseOutput" }
   | { readonly tag: "releaseOutput"; readonly throughEpoch: number }
-  /** Throw away what is held; nothing leaves any more. */
+  /** Discard the buffered output and block all further output. */
   | { readonly tag: "discardOutput" }
   /**
-   * Tell switches that the guest's addresses are here. A standby does it before it asks for the guest, so that what clients send
-   * meanwhile waits at its taps; a primary whenever it stays the owner, in case the standby did.
+   * Announce the guest's addresses to switches. A standby does so before it requests a takeover, so that client traffic
+   * queues at its taps. A primary does so whenever it stays the owner, in case the standby did.
    */
   | { readonly tag: "announceGuest" }
-  /** Copy memory and disks on `link`, answered by `copied`. */
+  /** Copy memory and disks on `link`; completes with `copied`. */
   | {
       readonly tag: "beginSync";
       readonly session: SessionId;
@@ -255,31 +258,34 @@ export type Effect =
       readonly ram: SyncBasis;
       readonly disks: SyncBasis;
     }
-  /** HighAvailability: copy the guest's memory too while it runs and its writes go on as before, answered by `copied`. */
+  /** HighAvailability: also copy the running guest's memory while write replication continues; completes with `copied`. */
   | { readonly tag: "copyMemory"; readonly session: SessionId }
   /**
-   * Take epochs from `first` on, each answered by `captured`. Output is held from the stop of the first one on, or at once where
-   * `copyMemory` came before. In a session of HighAvailability an epoch is what the guest wrote since the one before; no write of
-   * the guest is answered before `releaseOutput` of its epoch, or the end of the session.
+   * Capture epochs from `first` on, each reported by `captured`. Output is buffered from the first epoch's pause, or
+   * immediately after `copyMemory`. In HighAvailability an epoch is the guest's writes since the previous one, and a
+   * write completes only with its epoch's `releaseOutput` or the end of the session.
    */
   | { readonly tag: "startEpochs"; readonly session: SessionId; readonly first: number }
-  /** Take one more epoch at once, answered by `captured` with `final`, and leave the guest stopped. */
+  /** Capture one more epoch immediately and leave the guest stopped; completes with `captured` and `final`. */
   | { readonly tag: "captureFinal" }
-  /** Send everything from epoch `from` on again, on `link`, and what comes then. */
+  /** Resend everything from epoch `from` on `link`, and continue there. */
   | { readonly tag: "resumeStream"; readonly session: SessionId; readonly link: string; readonly from: number }
-  /** The session is over: no more epochs; what was not acknowledged through `acked` counts as lacking at the standby. */
+  /** End the session. Everything after `acked` is considered missing on the standby. */
   | { readonly tag: "endSession"; readonly session: SessionId; readonly acked: number }
   /** Standby: prepare for the frames of this session. */
   | { readonly tag: "beginReceiving"; readonly session: SessionId; readonly ram: SyncBasis; readonly disks: SyncBasis }
-  /** Standby: apply the epoch, which is here whole. */
+  /** Standby: apply the fully received epoch. */
   | { readonly tag: "commitEpoch"; readonly epoch: number }
-  /** Standby: throw away what has arrived of epochs that are not whole. */
+  /** Standby: discard incomplete epochs. */
   | { readonly tag: "discardStaged" }
-  /** Standby, as its last act: tell the next engine that QEMU and disks hold this epoch. Answered by `holdingKept`, always. */
+  /**
+   * Standby, before exit: record for the next engine that QEMU and disks are at this epoch. Always completes with
+   * `holdingKept`.
+   */
   | ({ readonly tag: "keepHolding" } & Holding)
-  /** Let the guest run from `epoch`, or boot it from the disks of a session without memory; output held until `activated`. */
+  /** Resume the guest from `epoch`, or boot it if the session has no memory; output is buffered until `activated`. */
   | { readonly tag: "activate"; readonly epoch: number; readonly term: number }
-  /** A refusal that a person has to know of. */
+  /** Show a refusal to the user. */
   | { readonly tag: "reportRefusal"; readonly code: RefusalCode; readonly message: string }
   | { readonly tag: "exit"; readonly reason: ExitReason; readonly message: string };
 
@@ -288,8 +294,8 @@ export type EffectOf<Tag extends Effect["tag"]> = {
 }[Tag];
 
 /**
- * How a shell carries out each effect. There are three of them: the engine, the simulator (test/sim) and the model (test/model); none
- * compiles while it lacks one. `Context`: what else the functions are given.
+ * A shell's handler for each effect. The shells are the engine, the simulator (test/sim) and the model (test/model); a
+ * missing handler is a compile error. `Context`: additional handler arguments.
  */
 export type Performers<Context extends readonly unknown[] = []> = {
   readonly [Tag in Effect["tag"]]: (effect: EffectOf<Tag>, ...context: Context) => void;

@@ -1,30 +1,30 @@
 /**
- * One side of a pair: one engine process, one guest. Pure: `step` takes the side and an event and returns the side and what
- * the shell has to do.
+ * State machine of one side of a pair (one engine, one guest). Pure: `step` maps a side and an event to the next side and
+ * the effects for the shell to run.
  *
  *   starting --record: owner is me--> primary (primary.ts) --term is old--> ended(fenced)
  *      |    \--record: peer is me---> standby (standby.ts) --activated----> primary
  *      |     \-no record: the first primary creates it, the other waits
  *      +--neither--> ended(failed)
  *
- * `ended` is final for the process: its agent starts a new engine, which reads the record and becomes what that says.
+ * `ended` is final for the process: its agent starts a new engine, which takes its role from the record.
  *
  * Invariants, checked by test/sim and test/model:
- * - Output passes freely only in `alone` and in `syncing` that is not held: the record says Stale and names us, so nobody else
+ * - Output passes freely only in `alone` and in `syncing` that is not held: the record is Stale and names us, so no other side
  *   may take over, and only we can change that.
  * - Otherwise output leaves only up to an epoch that the standby acknowledged in this session.
- * - A standby asks for the guest only with a complete state, and drops that claim before its first byte is overwritten.
- * - Terms and epochs never go back.
+ * - A standby requests a takeover only with a complete state, and drops that claim before its first byte is overwritten.
+ * - Terms and epochs never decrease.
  * - A replica whose generation is ahead of the record or of the primary is not overwritten without an override (generation.ts).
  *
- * A session of HighAvailability copies disks and no memory. Its epochs are the guest's writes as they come, and what waits for an
- * acknowledgement is the answer to a write, not what the guest sends. What it rests on:
- * - The guest learns that a write is done only when the standby has it, or while its output is held (so nobody can be told), or when
- *   the record says Stale and names us. So a standby that boots has every write that anybody outside could have heard of.
- * - Output passes by a lease that ends before the standby's patience does (timing.ts), whatever becomes of the engine; at a loss it
- *   is held and the guest paused, before the quorum is asked. This is the one rule that needs clocks that run equally fast, and
- *   only for what the guest says from memory: of a write its lease says nothing that the standby does not know.
- * - A standby with the disks alone has a claim like any other, and boots the guest instead of letting it go on.
+ * A HighAvailability session replicates disks but not memory. Its epochs are batches of guest writes, and what waits for an
+ * acknowledgement is the completion of a write, not network output. Its invariants:
+ * - A write completes only when the standby has it, or while output is buffered (so no client can observe it), or when
+ *   the record is Stale and names us. So a standby that boots has every externally visible write.
+ * - Output passes under a lease that expires before the standby's timeout (timing.ts), even if the engine dies; on a loss it
+ *   is buffered and the guest paused before the quorum request. This is the only rule that assumes equal clock rates, and
+ *   only for responses served from memory: leased output never reveals a write that the standby does not have.
+ * - A standby with only the disks may take over like any other, and boots the guest instead of resuming it.
  */
 import { unreachable } from "../../lib/assert.ts";
 import { refuseDuringConflict, screenRecord } from "./generation-conflict.ts";
@@ -53,7 +53,7 @@ export function startSide(identity: SideIdentity): Side {
   };
 }
 
-/** One event in, the next side and what to do about it out. */
+/** Applies one event, and returns the next state and its effects. */
 export function step(side: Side, event: SideEvent): Step {
   if (side.state.tag === "ended") {
     return { side, effects: [] };
@@ -91,7 +91,7 @@ export function isPrimary(side: Side): side is PrimarySide {
   return "role" in side.state && side.state.role === "primary";
 }
 
-/** What every state keeps track of alike: links, timers that fired, the newest record, the fate of the request. */
+/** Bookkeeping common to all states: links, fired timers, the latest record and the pending request. */
 function note(side: Side, event: SideEvent): Side {
   switch (event.tag) {
     case "linkUp":
@@ -149,7 +149,7 @@ function whileStarting(draft: Draft, event: SideEvent): Draft {
     case "guestDied":
       return state.tag === "starting" ? draft.become({ tag: "starting", found: "none" }) : draft;
     case "stopAsked":
-      return draft.end("stopped", "asked to stop");
+      return draft.end("stopped", "stop requested");
     default:
       return draft;
   }
@@ -186,5 +186,5 @@ function enterRole(draft: Draft, record: QuorumRecord): Draft {
     return enterStandby(draft);
   }
   const pair = `${record.owner} and ${record.peer}`;
-  return draft.end("failed", `the quorum keeps this guest on ${pair}, not on ${node}: correct the assignment`);
+  return draft.end("failed", `the quorum record places this VM on ${pair}, not on ${node}: correct the assignment`);
 }

@@ -1,24 +1,24 @@
 /**
- * The standby's half of the protocol.
+ * The standby's state machine.
  *
- *   waiting --syncBegin--> receiving --first whole epoch--> holding --all links gone, grace over--> asking --granted--> activating
+ *   waiting --syncBegin--> receiving --first full epoch---> holding --all links gone, grace over--> asking --granted--> activating
  *      ^  ^                    |                             |  ^  \--guestDied--------------------^  |                    |
  *      |  +------ lost --------+          next syncBegin <---+  |                                     |                activated
  *      |                                                        +---- never delivered, link is back --+                    v
  *                                                        holding <--- refused: the primary went alone +               primary: alone
  *
- * A standby without a primary looks at the record from time to time: it may have become the owner meanwhile, by the end of a
+ * A standby without a primary polls the record, because it may have become the owner through the completion of a
  * hand-over that it missed.
  *
- * A standby that was refused keeps its state, for a delta and because the refusal may be overtaken: as long as it is complete,
- * a record that says InSync can only speak of this very state, so it looks again from time to time while no link is up.
+ * A standby that was refused keeps its state, for a delta and because the refusal may be superseded: as long as it is complete,
+ * an InSync record can only refer to this state, so it keeps polling while no link is up.
  *
- * An engine that is asked to stop leaves its QEMU waiting, and a note of the epoch that QEMU and disks hold. The next one takes that
- * for the basis of a delta and not for a claim: the quorum may have let the primary go on alone meanwhile.
+ * A stopping engine leaves its QEMU waiting, and saves the epoch of QEMU and disks. The next engine uses that
+ * as the basis of a delta but not for a takeover: the quorum may have let the primary run alone meanwhile.
  *
- * `holding` is the only state with a claim to the guest. The first frame of a new session ends it, before a byte of the state
- * is overwritten. While a request may be on its way to the quorum no session is accepted: granted late, it would make us owner
- * of half a copy.
+ * `holding` is the only state that allows a takeover. The first frame of a new session ends it, before a byte of the state
+ * is overwritten. While a quorum request may be in flight, no session is accepted: a late grant would make us owner
+ * of a partial copy.
  */
 import { unreachable } from "../../lib/assert.ts";
 import { decideGenerationRefusal } from "./generation-conflict.ts";
@@ -33,7 +33,7 @@ type In<Tag extends StandbyState["tag"]> = Extract<StandbyState, { readonly tag:
 type Answer = Extract<SideEvent, { readonly tag: "quorumAnswered" }>;
 type Hello = Extract<Message, { readonly tag: "hello" }>;
 
-/** The record names the other side: whatever runs here is of an old term; start a QEMU that waits for state. */
+/** Enters the standby role. Any guest running here is from an old term, so a QEMU that waits for state replaces it. */
 export function enterStandby(draft: Draft): Draft {
   return draft
     .set({ shape: null })
@@ -60,7 +60,7 @@ export function stepStandby(side: StandbySide, event: SideEvent): Draft {
     case "activating":
       return whileActivating(draft, event);
     case "leaving":
-      return event.tag === "holdingKept" ? draft.end("stopped", "asked to stop") : draft;
+      return event.tag === "holdingKept" ? draft.end("stopped", "stop requested") : draft;
     default:
       return unreachable(state);
   }
@@ -80,7 +80,7 @@ function inAnyState(draft: Draft, event: SideEvent, state: StandbyState): Draft 
         return whenToResume(draft, event.link, event.message.session, state);
       }
       if (event.message.tag === "guestShutDown" && state.tag !== "activating") {
-        return draft.add({ tag: "killGuest" }).end("ended", "the guest switched itself off");
+        return draft.add({ tag: "killGuest" }).end("ended", "the VM was shut down from inside");
       }
       return undefined;
     default:
@@ -88,16 +88,18 @@ function inAnyState(draft: Draft, event: SideEvent, state: StandbyState): Draft 
   }
 }
 
-/** Not while the quorum may give this side the guest: the primary would end its QEMU, and the next engine here could only boot. */
+/**
+ * False while this side may become the owner: the primary would kill its QEMU, and the next engine here could only boot.
+ */
 function mayLeave(state: StandbyState): boolean {
   return state.tag === "holding" ? !state.expectsGuest : state.tag === "waiting" || state.tag === "receiving";
 }
 
-/** The primary is let go first: nobody waits while the disks get their last writes. */
+/** Disconnects first, so that the primary does not wait while the disks are flushed. */
 function leave(draft: Draft, state: StandbyState): Draft {
   const holds = holdingOf(state);
   if (holds === null) {
-    return draft.end("stopped", "asked to stop");
+    return draft.end("stopped", "stop requested");
   }
   return draft
     .disarm(...draft.side.timers)
@@ -129,10 +131,10 @@ function whenGreeted(draft: Draft, link: string, hello: Hello, state: StandbySta
   return draft.send(link, { tag: "welcome", version: PROTOCOL_VERSION, node, term, holds, disksKnown });
 }
 
-/** The primary lost its link and holds its output until it has an answer, so a standby without its session says so at once. */
+/** The primary buffers its output until it has a response, so a standby without the session reports that immediately. */
 function whenToResume(draft: Draft, link: string, session: string, state: StandbyState): Draft {
   if (state.tag !== "holding" || state.session !== session) {
-    return draft.send(link, { tag: "stale", session, reason: "this side does not hold the session" });
+    return draft.send(link, { tag: "stale", session, reason: "the standby does not have this session" });
   }
   return draft
     .becomeStandby({ ...state, link })
@@ -145,19 +147,19 @@ type Refusal = { readonly code: RefusalCode; readonly message: string };
 function decideRefusal(draft: Draft, hello: Hello, state: StandbyState): Refusal | undefined {
   const { guest, shape, record } = draft.side;
   if (hello.version !== PROTOCOL_VERSION) {
-    const versions = `version ${hello.version.toString()}, this side ${PROTOCOL_VERSION.toString()}`;
+    const versions = `version ${hello.version.toString()}, this replica ${PROTOCOL_VERSION.toString()}`;
     return { code: "ProtocolVersion", message: `the primary speaks protocol ${versions}: upgrade the older one` };
   }
   if (hello.guest !== guest) {
-    return { code: "WrongGuest", message: `this port belongs to guest ${guest}, not ${hello.guest}: correct the port` };
+    return { code: "WrongGuest", message: `this port belongs to VM ${guest}, not ${hello.guest}: correct the port` };
   }
   if (record !== null && hello.term < record.term) {
     const terms = `term ${hello.term.toString()} ended, the record is at term ${record.term.toString()}`;
-    return { code: "StaleTerm", message: `${terms}: read the record and come back as the standby` };
+    return { code: "StaleTerm", message: `${terms}: read the record and rejoin as the standby` };
   }
   // During a session, a hello on another link can be older than what the session has delivered.
   const conflict = "link" in state && state.link !== null ? undefined : decideGenerationRefusal(draft.side, hello);
-  // A cause that lasts comes first, or the one that passes would replace it in the status each time the standby reads the record.
+  // Persistent causes come first, or a transient one would replace them in the status each time the standby reads the record.
   return (
     conflict ??
     (shape === null ? undefined : compareLayouts(hello.shape, shape, record)) ??
@@ -167,7 +169,7 @@ function decideRefusal(draft: Draft, hello: Hello, state: StandbyState): Refusal
 
 function decideRefusalForNow({ side: { shape, ask } }: Draft, state: StandbyState): Refusal | undefined {
   if (state.tag === "activating" || (state.tag === "asking" && (ask === null || ask.underWay || ask.mayBeDelivered))) {
-    return { code: "TakeoverPending", message: "a takeover was asked for and is not decided: try again" };
+    return { code: "TakeoverPending", message: "a failover request is pending: try again" };
   }
   return shape === null ? { code: "NotStandby", message: "the standby's QEMU is not ready yet: try again" } : undefined;
 }
@@ -204,7 +206,7 @@ function whileWaiting(draft: Draft, event: SideEvent, state: In<"waiting">): Dra
       return draft.side.links.length === 0 ? draft.add({ tag: "readRecord" }) : draft;
     case "recordRead":
       return draft.side.record?.owner === draft.side.node
-        ? draft.end("restart", "the guest belongs to this side, which has nothing of it but the disks")
+        ? draft.end("restart", "this replica owns the VM but has only its disks")
         : lookAgain(draft);
     case "recordUnread":
     case "linkDown":
@@ -231,8 +233,8 @@ function whenSyncBegins(draft: Draft, link: string, message: Message): Draft {
 }
 
 /**
- * A link that was cut may bring the beginning of a session whose engine has died since. It must not cost the session of today: an
- * engine's links come up after those of the engine before it.
+ * After a partition, a link may deliver syncBegin from an engine that has since died, which must not end the current
+ * session. An engine's links come up after those of its predecessor.
  */
 function isOfFormerEngine({ state, links }: Draft["side"], link: string, session: string): boolean {
   return (
@@ -244,7 +246,7 @@ function isOfFormerEngine({ state, links }: Draft["side"], link: string, session
   );
 }
 
-/** A session is named by term, engine and count. */
+/** A session id consists of term, engine nonce and count. */
 const engineOf = (session: string): string | undefined => session.split(".")[1];
 
 function whileReceiving(draft: Draft, event: SideEvent, state: In<"receiving">): Draft {
@@ -276,7 +278,7 @@ function forget(draft: Draft): Draft {
   return lookAgain(draft.becomeStandby({ tag: "waiting", ready: true, holds: null }).add({ tag: "discardStaged" }));
 }
 
-/** Half applied is worth nothing: never ask, tell the primary, start over. */
+/** A partly applied epoch is unusable: notify the primary and restart, without requesting a takeover. */
 function declareStale(
   draft: Draft,
   link: string | null,
@@ -285,7 +287,7 @@ function declareStale(
   if (link !== null) {
     draft.send(link, { tag: "stale", session: event.session, reason: event.reason });
   }
-  return draft.end("failed", `the standby cannot follow: ${event.reason}`);
+  return draft.end("failed", `the standby cannot replicate: ${event.reason}`);
 }
 
 function whileHolding(draft: Draft, event: SideEvent, state: In<"holding">): Draft {
@@ -342,7 +344,7 @@ function whenToldWhileHolding(draft: Draft, link: string, message: Message, stat
   }
 }
 
-/** The record is read first: it may have changed since the primary told us, and only its newest version can be granted. */
+/** The record is read first: it may have changed since the primary's last message, and only its newest version can be granted. */
 function beginAsking(draft: Draft, state: In<"holding">): Draft {
   const { session, term, epoch } = state;
   draft.disarm("grace", "retry", "look").becomeStandby({ tag: "asking", session, term, epoch });
@@ -367,7 +369,7 @@ function whileAsking(draft: Draft, event: SideEvent, state: In<"asking">): Draft
 function decideByRecord(draft: Draft, state: In<"asking">): Draft {
   const { record, node } = draft.side;
   if (record?.owner === node) {
-    return activate(draft, record.term, state); // Handed over, or granted to an answer that was lost.
+    return activate(draft, record.term, state); // Handed over, or granted but the response was lost.
   }
   if (record?.peer === node && record.peerState === "InSync") {
     return draft.askFor({ tag: "takeOver" });
@@ -385,7 +387,7 @@ function whenAnswered(draft: Draft, event: Answer, state: In<"asking">): Draft {
   }
 }
 
-/** With a link back and nothing on its way to the quorum the primary may be answered again. */
+/** If a link is back and no request can be in flight, the primary may be accepted again. */
 function giveUpOrRetry(draft: Draft, state: In<"asking">): Draft {
   const mayBeDelivered = draft.side.ask?.mayBeDelivered ?? false;
   if (!mayBeDelivered && draft.side.links.length > 0) {
@@ -419,7 +421,7 @@ function whileActivating(draft: Draft, event: SideEvent): Draft {
     case "timerFired":
       return lookForOwnRecord(draft, event);
     case "activateFailed":
-      return draft.end("failed", "the guest could not be activated");
+      return draft.end("failed", "the VM could not be activated");
     default:
       return draft;
   }

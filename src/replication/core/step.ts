@@ -1,7 +1,4 @@
-/**
- * A step under construction: the side as it is so far and the effects in order. Keeps the functions of the machine short; a
- * change to a Draft never leaves the step that made it.
- */
+/** Builder for one state machine step: the next state and its effects, in order. Mutations never escape the step. */
 import { type Message } from "./messages.ts";
 import { type QuorumChange } from "./quorum-record.ts";
 import {
@@ -72,8 +69,7 @@ export class Draft {
   }
 
   /**
-   * Puts a change to the quorum on the version last seen. The id follows from process, version and change, so that asking
-   * again for the same thing is the same request.
+   * Requests a change on the last seen version. The id is derived from process, version and change, so retries are idempotent.
    */
   askFor(change: QuorumChange): this {
     const { guest, node, nonce, record } = this.side;
@@ -83,7 +79,7 @@ export class Draft {
     return this.set({ ask: { request, underWay: true, mayBeDelivered: false } }).add({ tag: "askQuorum", request });
   }
 
-  /** Forgets the request: its late answer changes nothing but the record we know. */
+  /** Abandons the request: a late response only updates the known record. */
   forgetAsk(): this {
     return this.set({ ask: null }).disarm("retry");
   }

@@ -1,23 +1,22 @@
 /**
- * How long everything waits, derived from the one number a user sets: the detection timeout.
+ * Timeouts, all derived from the one setting that users have: the detection timeout.
  *
- * The order that matters: a living primary that lost its standby asks the quorum before the standby does, so its silence
- * limit is the shorter one, and the standby waits a grace on top. From the loss of a host to the standby's request it is at
- * most `standbySilenceMs` + `graceMs`.
+ * A live primary that lost its standby must reach the quorum first, so its silence limit is shorter, and the standby
+ * adds a grace period. A standby requests the takeover at most `standbySilenceMs` + `graceMs` after a host is lost.
  *
- * Where both live and only the links are cut, the healthier side should go on, and nobody can ask the other one any more. So each
- * waits by what it knows of itself; in the order in which they ask, with a detection time of 600 ms, after silence:
+ * In a partition the healthier side should continue, but the sides cannot communicate, so each waits according to its
+ * own health. With a detection timeout of 600 ms, they contact the quorum after this much silence:
  *
  *   primary, healthy    390 ms     its guest need not move
  *   standby, healthy    600 ms
- *   primary, impaired   840 ms     lets a healthy standby go first, which asks twice; if that is gone, clients wait 450 ms longer
+ *   primary, impaired   840 ms     yields for a healthy standby's two requests; if that is down, clients wait 450 ms longer
  *   standby, impaired   1098 ms
  *
- * This decides who is likely to win, never who may: that is the quorum's.
+ * Timing only determines the likely winner. Safety depends on the quorum alone.
  *
- * In HighAvailability output passes by a lease of `leaseMs`, counted from when the primary sent what the standby's last heartbeat
- * echoes. So the standby asks no sooner than `graceLeasedMs` after it heard the primary last, on whichever link: the lease is over by
- * then, by a quarter of the timeout. After a silence of all links that is no wait at all.
+ * In HighAvailability, output passes under a lease of `leaseMs`, measured from the send time of the heartbeat that the
+ * standby last echoed. The standby therefore waits at least `graceLeasedMs` after its last contact on any link, by when
+ * the lease has been expired for a quarter of the timeout. If all links timed out, this adds no delay.
  */
 import { type LostBy, type TimerName } from "./side-state.ts";
 
@@ -26,17 +25,17 @@ export type Timing = {
   readonly primarySilenceMs: number;
   readonly standbySilenceMs: number;
   readonly graceSilentMs: number;
-  /** All links were closed by the other side: its process died, or a living one asks within a few milliseconds. */
+  /** All links were closed by the peer: either its process died, or it contacts the quorum within a few milliseconds. */
   readonly graceClosedMs: number;
   /** The grace periods of an impaired standby, and how long an impaired primary lets the standby go first. */
   readonly graceSilentImpairedMs: number;
   readonly graceClosedImpairedMs: number;
   readonly yieldSilentMs: number;
   readonly yieldClosedMs: number;
-  /** How long a standby waits after the last sign of a primary whose output passes by a lease. */
+  /** A standby's wait after the last contact with a primary that has an output lease. */
   readonly graceLeasedMs: number;
   readonly leaseMs: number;
-  /** How long an acknowledgement may take, from when its epoch has left whole or gets no further on its way. */
+  /** Acknowledgement timeout, measured from when the epoch is fully sent or its transfer stalls. */
   readonly ackOverdueMs: number;
   readonly heldTooLongMs: number;
   readonly coldGraceMs: number;
@@ -70,7 +69,7 @@ export function planTiming(detectionTimeoutMs: number = DETECTION_TIMEOUT_MS): T
   };
 }
 
-/** How long to arm `timer`; `attempt` counts retries since the last answer, from 0. */
+/** Returns the duration of `timer`; `attempt` counts retries since the last response, from 0. */
 export function timerMs(
   timing: Timing,
   timer: TimerName,
@@ -78,9 +77,9 @@ export function timerMs(
     readonly attempt: number;
     readonly lostBy: LostBy;
     readonly isImpaired?: boolean | undefined;
-    /** Standby: the other side's output passes by a lease. */
+    /** Standby: the primary has an output lease. */
     readonly isLeased?: boolean | undefined;
-    /** How long ago it was heard last, on any link. */
+    /** Time since the last contact on any link. */
     readonly heardForMs?: number | undefined;
   },
 ): number {

@@ -1,12 +1,12 @@
 /**
- * What an engine writes of its machine, so that a real run can be replayed through the same step functions (test/traces).
+ * Trace format of an engine's state machine, for replaying a real run through the same step functions (test/traces).
  *
- * JSON lines. The first of each engine process: {"trace":3,"atMs","side"} with the side before its first event; then one line an
- * event: {"atMs","event","state","epoch","effects"} with the tag of the state after it and the tags of the effects.
- * Times are of the host's wall clock, for people; no check reads them.
+ * JSON lines. Each engine process writes a header, {"trace":3,"atMs","side"}, with the initial state, and then one line
+ * per event: {"atMs","event","state","epoch","effects"}, with the tags of the resulting state and effects. Times are
+ * wall-clock times for human readers; no check uses them.
  *
- * Parsing is strict: fields that are missing, unknown or of another type, lines of more than LINE_CHARACTERS_MAX and heads that
- * are not of a side before its first event are refused. Messages inside are checked as they are on the wire.
+ * Parsing is strict: it refuses missing, unknown or mistyped fields, lines over LINE_CHARACTERS_MAX, and headers that
+ * are not an initial state. Embedded messages are validated as on the wire.
  */
 import { Failure } from "../../lib/failure.ts";
 import { parseMessageText } from "./message-codec.ts";
@@ -42,7 +42,7 @@ export type TraceEvent = {
 };
 export type TraceLine = ({ readonly tag: "head" } & TraceHead) | ({ readonly tag: "event" } & TraceEvent);
 
-/** A line that no engine of this release wrote. */
+/** A trace line that is invalid for this release. */
 export class TraceFailure extends Failure<{
   readonly code: "BadTraceLine";
   readonly field: string;
@@ -63,7 +63,7 @@ export function encodeTraceEvent(atMs: number, event: SideEvent, side: Side, eff
   return `${JSON.stringify(line)}\n`;
 }
 
-/** One line without its line feed; {@link TraceFailure} when it is none. */
+/** Parses one line without its line feed; throws {@link TraceFailure} if it is invalid. */
 export function parseTraceLine(text: string): TraceLine {
   if (text.length > LINE_CHARACTERS_MAX) {
     throw bad("line", `has more than ${LINE_CHARACTERS_MAX} characters`);
@@ -72,7 +72,7 @@ export function parseTraceLine(text: string): TraceLine {
   try {
     value = JSON.parse(text);
   } catch (error) {
-    throw bad("line", "is no JSON", error);
+    throw bad("line", "is not JSON", error);
   }
   try {
     const fields = parseFields(value, "line");
@@ -86,7 +86,7 @@ type Fields = Readonly<Record<string, unknown>>;
 
 const aTime: Parse<void> = (value, path) => {
   if (typeof value !== "number" || !Number.isFinite(value) || value < 0) {
-    throw bad(path, "is no time");
+    throw bad(path, "is not a time");
   }
 };
 const aLongText = aTextOf(1_024);
@@ -95,7 +95,7 @@ const aWireMessage: Parse<void> = (value, path) => {
   try {
     parseMessageText(new TextEncoder().encode(JSON.stringify(value)));
   } catch (error) {
-    throw bad(path, error instanceof Error ? error.message : "is no message", error);
+    throw bad(path, error instanceof Error ? error.message : "is not a message", error);
   }
 };
 

@@ -1,21 +1,21 @@
 /**
- * The user of an etcd that has authentication switched on. Its JSON gateway knows nobody by a certificate, only by a token, which it
- * gives for a name and a password. A token is forgotten when etcd does not take it any more: after some idle minutes, when a member
- * with simple tokens was restarted, or when somebody changed users or roles.
+ * Token authentication for etcd. Its JSON gateway identifies users only by a token, issued for a name and password, and
+ * not by certificate. The token is dropped when etcd rejects it: after some idle minutes, after the restart of a member
+ * with simple tokens, or after a change of users or roles.
  */
 import { readFileSync } from "node:fs";
 import { StoreFailure } from "./record-store.ts";
 
-/** Files with nothing but the name and the password; a line end after them does not count. They are read at each login. */
+/** Files that contain only the name and the password; a trailing newline is ignored. They are read at each login. */
 export type EtcdUserFiles = { readonly namePath: string; readonly passwordPath: string };
 
 export const LOGIN_PATH = "/v3/auth/authenticate";
-/** etcd's words when there is nothing to log in to. */
+/** etcd's error text when authentication is disabled. */
 const NOT_ENABLED = "authentication is not enabled";
 
 export class EtcdLogin {
   readonly #files: EtcdUserFiles;
-  /** The token is empty while etcd asks for none. */
+  /** The token is empty while etcd requires none. */
   #token: string | undefined;
 
   constructor(files: EtcdUserFiles) {
@@ -26,19 +26,19 @@ export class EtcdLogin {
     return this.#token;
   }
 
-  /** The text for {@link LOGIN_PATH}. */
+  /** The request body for {@link LOGIN_PATH}. */
   encode(): string {
     return JSON.stringify({ name: readLine(this.#files.namePath), password: readLine(this.#files.passwordPath) });
   }
 
-  /** Takes the answer, or the reason why there is none; false when there is no way in. */
+  /** Stores the token from a login response or error. Returns false if the login failed. */
   take(answer: { readonly body?: unknown; readonly why?: string }): boolean {
     const { token } = (answer.body ?? {}) as { readonly token?: string };
     this.#token = token ?? (answer.why?.includes(NOT_ENABLED) === true ? "" : undefined);
     return this.#token !== undefined;
   }
 
-  /** Forgets the token, unless a newer token has replaced it meanwhile. */
+  /** Drops the token, unless a newer token has replaced it meanwhile. */
   forget(token: string | undefined): void {
     if (this.#token === token) {
       this.#token = undefined;

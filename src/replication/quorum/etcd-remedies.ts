@@ -1,28 +1,28 @@
-/** What to do about an etcd that does not serve the quorum, by what it says. */
+/** Suggested fixes for etcd errors, matched by error text. */
 
 /** The first remedy whose pattern matches is used. */
 const REMEDIES: readonly { readonly says: RegExp; readonly remedy: string }[] = [
   {
     says: /database space exceeded|alarm NOSPACE/,
     remedy:
-      "it takes no changes until it has space again, so no failover is possible: compact and defragment it or raise its " +
+      "it accepts no writes until it has space again, so no failover is possible: compact and defragment it or raise its " +
       "--quota-backend-bytes, then etcdctl alarm disarm",
   },
   {
     says: /alarm CORRUPT/,
-    remedy: "it takes no changes, so no failover is possible: replace the member that etcdctl alarm list names",
+    remedy: "it accepts no writes, so no failover is possible: replace the member that etcdctl alarm list names",
   },
   {
     says: /user name is empty/,
-    remedy:
-      "it has authentication switched on: give the quorum a user of it (quorum.etcd.userSecret, or --etcd-user-file)",
+    remedy: "it has authentication enabled: give the quorum an etcd user (quorum.etcd.userSecret, or --etcd-user-file)",
   },
   {
     says: /authentication failed|permission denied/,
-    remedy: "check the name and the password of etcd's user, and that a role of his may read and write the prefix",
+    remedy: "check the name and the password of etcd's user, and that one of its roles may read and write the prefix",
   },
   { says: /of etcd's user, readable/, remedy: "the chart takes them from the Secret in quorum.etcd.userSecret" },
 ];
-const OTHERWISE = "check that etcd has a leader, that its addresses are right and that it takes our certificate";
+const OTHERWISE =
+  "check that etcd has a leader, that its addresses are correct and that it accepts the quorum's certificate";
 
 export const findEtcdRemedy = (why: string): string => REMEDIES.find(({ says }) => says.test(why))?.remedy ?? OTHERWISE;

@@ -1,20 +1,20 @@
 /**
- * Records in an etcd (3.4 or newer), one member or several, over its JSON gateway: no gRPC library, and any etcd has it.
+ * Record store in etcd (3.4 or newer, one or more members). It uses the built-in JSON gateway, so it needs no gRPC library.
  *
- * Key: PREFIX + guest, by default `/twinrun/quorum/`. Value: the record as JSON. Revision: the key's mod_revision, which etcd
- * never uses twice, so that a transaction "mod_revision is still R, then put" is the compare-and-set. Reads are linearizable
- * (etcd's default): an old leader cut off from the others answers none.
+ * Key: PREFIX + guest, by default `/twinrun/quorum/`. Value: the record as JSON. Revision: the key's mod_revision,
+ * which etcd never reuses, so the transaction "if mod_revision is still R, put" is the compare-and-set. Reads are
+ * linearizable (etcd's default), so a partitioned old leader serves none.
  *
- * A transaction may be sent again after a lost answer, to another member too: if the first one got through, the second's compare
- * fails and the value it shows is byte for byte ours (every record carries its request's id and version), which counts as
- * stored; if the first comes through after the second, its own compare fails. Only when the time is up with an answer missing
- * is the outcome unknown.
+ * After a lost response a transaction may be retried, on any member. If the first attempt was applied, the retry's
+ * compare fails and returns exactly our value (every record carries its request id and version), which counts as
+ * stored. If the first arrives after the retry, its own compare fails. The outcome is unknown only if a response is
+ * still missing at the deadline.
  *
- * An etcd that has no space left (alarm NOSPACE) refuses writes, but the one that reaches the limit it carries out before it says so.
- * What it still answers are reads, and so one tells which it was.
+ * An etcd that is out of space (alarm NOSPACE) refuses writes, but applies the one that reaches the limit before it
+ * returns the error. It still serves reads, so a read determines the outcome.
  *
- * Protect etcd with client certificates of its own CA. Where others use it as well, reserve the prefix for a user with a role of its
- * own (etcd-login.ts): this gateway of etcd does not take a certificate's common name as a user.
+ * Protect etcd with client certificates from its own CA. If it is shared, reserve the prefix for a user with a
+ * dedicated role (etcd-login.ts), because the gateway does not map a certificate's common name to a user.
  */
 import { readFileSync } from "node:fs";
 import { Agent as HttpAgent, request as requestHttp } from "node:http";
@@ -36,15 +36,17 @@ export type EtcdTls = {
 };
 
 export type EtcdOptions = {
-  /** `http://host:2379` or `https://…`, in order of preference; that which answered last is asked first, others when it is late. */
+  /**
+   * `http://host:2379` or `https://…`, in order of preference. The last one to respond is tried first, others if it is slow.
+   */
   readonly urls: readonly string[];
   readonly tls?: EtcdTls | undefined;
-  /** A user is needed only if etcd has authentication switched on. */
+  /** A user is needed only if etcd has authentication enabled. */
   readonly user?: EtcdUserFiles | undefined;
   readonly prefix?: string | undefined;
-  /** The time limit of one attempt at one member. */
+  /** Timeout of one attempt at one member. */
   readonly attemptTimeoutMs?: number | undefined;
-  /** The time limit of the whole operation over all members. */
+  /** Timeout of the entire operation across all members. */
   readonly timeoutMs?: number | undefined;
 };
 
@@ -55,7 +57,7 @@ type Failed = {
   readonly why: string;
   /** etcd refuses all writes. Only a read can confirm that this write was not done. */
   readonly isFull?: boolean;
-  /** etcd does not accept the token, or wants one. */
+  /** etcd rejects the token, or requires one. */
   readonly isStranger?: boolean;
 };
 type Arrival = { readonly member: number; readonly attempt: Attempt };
@@ -64,10 +66,10 @@ type KeyValue = { readonly value?: string; readonly mod_revision?: string };
 
 const PREFIX = "/twinrun/quorum/";
 const ATTEMPT_TIMEOUT_MS = 400;
-/** Shorter than a node waits for an answer, so that the node hears what is wrong. */
+/** Shorter than a node's response timeout, so that the node receives the error. */
 const TIMEOUT_MS = 900;
 const PAUSE_MS = 20;
-/** A healthy member answers within its disk's and the network's time; then the next is asked as well. */
+/** A healthy member responds within its disk and network latency; after this time the next is tried as well. */
 const HEDGE_MS = 30;
 const RELOAD_EVERY_MS = 60_000;
 const WHYS_MAX = 4;
@@ -78,7 +80,7 @@ const REFUSED_STATUS = new Set([400, 401, 403, 404, 405, 413, 415]);
 const STRANGER_STATUS = new Set([400, 401]);
 /** gRPC's ResourceExhausted: no space left, or too many requests. */
 const EXHAUSTED_STATUS = 429;
-/** The answer about etcd's alarms is reused for this long, because space runs out slowly. */
+/** Cache lifetime of etcd's alarm list. Space runs out slowly. */
 const ALARMS_AGE_MS = 30_000;
 
 export class EtcdStore implements RecordStore {
@@ -134,7 +136,7 @@ export class EtcdStore implements RecordStore {
       : failOrDoubt(attempt);
   }
 
-  /** Reads the record to learn what became of a write that has ended with an unknown outcome. */
+  /** Reads the record to determine whether a write with an unknown outcome was applied. */
   async #findOutcome(
     guest: string,
     write: { readonly value: string; readonly expectedRevision: string | undefined; readonly why: string },
@@ -171,7 +173,7 @@ export class EtcdStore implements RecordStore {
     }
   }
 
-  /** An etcd with an alarm answers reads as before. That nobody tells of alarms is no obstacle. */
+  /** Checks for alarms, which reads do not reveal. A failed alarm query is not a blocker. */
   findObstacle(): Promise<string | undefined> {
     const nowMs = performance.now();
     if (this.#alarms === undefined || nowMs - this.#alarms.atMs > ALARMS_AGE_MS) {
@@ -187,7 +189,7 @@ export class EtcdStore implements RecordStore {
     return Promise.resolve();
   }
 
-  /** Certificates are replaced long before they end; what is under way goes on with the old one. */
+  /** Reloads the certificates. They are rotated long before they expire, so requests in flight can use the old ones. */
   #reload(): void {
     try {
       const material = readMaterial(this.#tls);
@@ -210,8 +212,8 @@ export class EtcdStore implements RecordStore {
   }
 
   /**
-   * Asks the members in turn until one answers or the time is up: the next as soon as one has failed, or has not answered for a
-   * while. A member whose host has just lost power says nothing, and a takeover must not wait for the discovery of that.
+   * Sends a hedged request until a member responds or the deadline passes: the next is tried as soon as one fails or is
+   * slow. A member whose host just lost power is silent, and a takeover must not wait until that is detected.
    */
   async #ask(path: string, body: unknown): Promise<Attempt> {
     const deadlineMs = performance.now() + this.#timeoutMs;
@@ -270,7 +272,7 @@ export class EtcdStore implements RecordStore {
   async #logIn(login: EtcdLogin, url: URL, timeoutMs: number): Promise<string | undefined> {
     try {
       const answer = await this.#try(url, login.encode(), timeoutMs);
-      return login.take(answer) ? undefined : answer.tag === "failed" ? answer.why : "etcd gave no token";
+      return login.take(answer) ? undefined : answer.tag === "failed" ? answer.why : "etcd returned no token";
     } catch (error) {
       return messageOf(error); // The files with the name and the password could not be read.
     }
@@ -295,7 +297,7 @@ export class EtcdStore implements RecordStore {
         },
       });
       const stopTimer = startLateTimer(timeoutMs, () => {
-        fail(`no answer within ${Math.round(timeoutMs)} ms`);
+        fail(`no response within ${Math.round(timeoutMs)} ms`);
       });
       request.on("error", (error) => {
         fail(error.message);
@@ -306,7 +308,7 @@ export class EtcdStore implements RecordStore {
         response.on("data", (chunk: string) => {
           text += chunk;
           if (text.length > ANSWER_BYTES_MAX) {
-            fail("the answer is too long");
+            fail("the response is too long");
           }
         });
         response.on("error", (error) => {
@@ -317,7 +319,7 @@ export class EtcdStore implements RecordStore {
           resolve(decodeAnswer(url, response.statusCode ?? 0, text));
         });
       });
-      // Sent means: may have reached the member. Before the socket is connected nothing can have.
+      // "Sent" means that the request may have reached the member, which is impossible before the socket connects.
       request.on("socket", (socket) => {
         const mark = (): void => {
           isSent = true;
@@ -338,7 +340,7 @@ function decodeAnswer(url: URL, status: number, text: string): Attempt {
     try {
       return { tag: "answered", body: JSON.parse(text) };
     } catch {
-      return { tag: "failed", maybeDone: true, why: `etcd at ${url.host}: the answer is no JSON` };
+      return { tag: "failed", maybeDone: true, why: `etcd at ${url.host}: the response is not JSON` };
     }
   }
   const why = `etcd at ${url.host}: status ${status}, ${text.slice(0, 200)}`;
@@ -388,7 +390,7 @@ function decodeKeyValues(guest: string, kvs: unknown): StoredRecord | undefined 
     const record = parseQuorumRecord(JSON.parse(Buffer.from(value, "base64").toString("utf8")));
     return { record, revision };
   } catch (error) {
-    const says = `the value of ${guest} in etcd is no quorum record (${String(error)}): find out which node runs the guest and remove the key`;
+    const says = `the value of ${guest} in etcd is not a quorum record (${String(error)}): find out which node runs the VM and remove the key`;
     throw new StoreFailure({ code: "RecordDamaged", where: guest }, says, { cause: error });
   }
 }
@@ -402,7 +404,7 @@ function readMaterial({ caPath, certPath, keyPath }: EtcdTls): TlsMaterial {
 const isSame = (one: TlsMaterial, other: TlsMaterial): boolean =>
   (["ca", "cert", "key"] as const).every((part) => one[part]?.toString("hex") === other[part]?.toString("hex"));
 
-/** Throws when certificate and key do not belong together. */
+/** Throws if the certificate and key do not match. */
 function createHttpsAgent(material: TlsMaterial): HttpsAgent {
   createSecureContext(material);
   return new HttpsAgent({ keepAlive: true, maxSockets: 64, minVersion: "TLSv1.2", ...material });

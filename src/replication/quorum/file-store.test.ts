@@ -62,7 +62,7 @@ async function runWriter(directory: string, killAt: number, killAfterMs?: number
   return versions;
 }
 
-/** Each guest's record is whole, and not older than what was acknowledged, nor newer than the one under way. */
+/** Checks that each record is intact, no older than the acknowledged version and no newer than the one in flight. */
 async function expectKept(directory: string, acknowledged: Map<string, number>): Promise<void> {
   const store = await FileStore.open(directory);
   for (const guest of ["one", "two", "three"]) {
@@ -79,7 +79,7 @@ async function expectKept(directory: string, acknowledged: Map<string, number>):
 }
 
 describe("a killed process", () => {
-  test("at every operation on the disk: whatever was acknowledged is there, and nothing is torn", async () => {
+  test("at any disk operation loses no acknowledged change and tears no record", async () => {
     const directory = await newDirectory();
     const seen = new Map<string, number>();
     for (let killAt = 0; killAt < 16; killAt += 1) {
@@ -92,11 +92,11 @@ describe("a killed process", () => {
     expect(seen.size).toBe(3);
   });
 
-  test("at random: the same", async () => {
+  test("at a random time loses no acknowledged change and tears no record", async () => {
     const directory = await newDirectory();
     const random = new Random(20_261_124);
     const seen = new Map<string, number>();
-    // At least so often, and until there was something to lose: how much is written in between is the disk's affair.
+    // Run a minimum number of rounds, and until there was data to lose: the amount written depends on the disk.
     for (let kill = 0; kill < 6 || seen.size < 3 || Math.min(...seen.values()) <= 10; kill += 1) {
       const versions = await runWriter(directory, Infinity, random.fraction() * 80);
       versions.forEach((version, guest) => seen.set(guest, version));
@@ -106,7 +106,7 @@ describe("a killed process", () => {
 });
 
 describe("a disk that loses power", () => {
-  /** Writes until the power goes at the given step; returns the acknowledged versions. */
+  /** Writes until the power fails at the given step; returns the acknowledged versions. */
   async function writeUntilPowerLoss(disk: FakeDisk, random: Random, steps: number): Promise<Map<string, number>> {
     let left = steps;
     disk.beforeStep = () => {
@@ -130,14 +130,14 @@ describe("a disk that loses power", () => {
       });
       await Promise.allSettled(writers);
     } catch {
-      // The power went before the store was open.
+      // The power failed before the store was open.
     }
     disk.beforeStep = () => undefined;
     disk.losePower(random);
     return acknowledged;
   }
 
-  /** Sum of the versions that are there; throws when one is older than what is in `newest`, which is brought up to date. */
+  /** Returns the sum of the stored versions and updates `newest`; throws if one is older than in `newest`. */
   async function countSurvivors(store: FileStore, newest: Map<string, number>, seed: number): Promise<number> {
     let survivors = 0;
     for (const guest of ["one", "two", "three"]) {
@@ -152,7 +152,7 @@ describe("a disk that loses power", () => {
     return survivors;
   }
 
-  test("at any step, whatever part of the unsynced survives: no acknowledged change is lost, no record torn", async () => {
+  test("at any step, whatever part of the unsynced data survives: no acknowledged change is lost, no record torn", async () => {
     let survivors = 0;
     for (let seed = 1; seed <= 400; seed += 1) {
       const random = new Random(seed);
@@ -186,7 +186,7 @@ describe("a disk that loses power", () => {
 });
 
 describe("a disk that fails", () => {
-  test("no space: not stored, said so, and the next try works", async () => {
+  test("out of space: the write is reported as failed, and a retry succeeds", async () => {
     const disk = new FakeDisk();
     const store = await FileStore.load(disk);
     await store.compareAndSet("guest", undefined, aRecord());
@@ -202,7 +202,7 @@ describe("a disk that fails", () => {
   });
 
   test.each(["rename", "syncDirectory"])(
-    "%s fails: unknown, and then nothing is served until a new start",
+    "%s fails: unknown, and then nothing is served until a restart",
     async (failing) => {
       const disk = new FakeDisk();
       let broken = "";

@@ -1,20 +1,20 @@
 /**
- * Records in one directory, for a quorum on a single third-site computer.
+ * Record store in a directory, for a quorum on a single host at the witness site.
  *
- * Format: one file a guest, `GUEST.record` (GUEST percent-encoded), of two lines:
+ * Format: one file per guest, `GUEST.record` (GUEST percent-encoded), with two lines:
  *
  *   twinrun-quorum-record 1 SHA256-OF-THE-SECOND-LINE-IN-HEX
  *   {"revision":7,"record":{...}}
  *
- * A change is written to `GUEST.record.new`, synced, renamed over the old file, and the directory is synced; only then
- * is it in memory, readable and answered. So whatever instruction a kill -9 or a power cut hits, the file holds the
- * old record or the new one, and every answered one is there. Left-over `.new` files are removed at the next start.
+ * A change is written to `GUEST.record.new`, synced and renamed over the old file, and the directory is synced. Only
+ * then is it readable and acknowledged. So after a kill -9 or power failure at any point, the file holds the old or the
+ * new record, and no acknowledged change is lost. Leftover `.new` files are removed at the next start.
  *
- * Changes that wait while a sync is under way are carried out together and share the directory's sync: when a host dies,
- * all its guests ask at once. A sync or rename that fails leaves the state of the disk unknown (the kernel may have dropped the
- * pages, and a second sync would lie), so the store then serves nothing any more; the process has to be started anew.
+ * Changes that queue during a sync are batched and share one directory sync, because when a host dies, all its guests
+ * send requests at once. A failed sync or rename leaves the disk state unknown (the kernel may have dropped the pages,
+ * and a second sync would falsely succeed), so the store stops serving until the process is restarted.
  *
- * A record whose checksum is wrong is reported whenever its guest is asked for, and stops nobody else's.
+ * A record with a wrong checksum fails every request for its guest, but does not affect other guests.
  */
 import { createHash } from "node:crypto";
 import { mkdir } from "node:fs/promises";
@@ -43,9 +43,9 @@ type Removal = {
 type Entry = StoredRecord | { readonly damaged: StoreFailure };
 
 export type FileStoreOptions = {
-  /** Lets tests put themselves between the store and its disk. */
+  /** Lets tests intercept the store's disk operations. */
   readonly wrap?: ((files: StoreFiles) => StoreFiles) | undefined;
-  /** The store serves nothing any more; the process should end once its answers are out. */
+  /** The store has stopped serving; the process should exit once its responses are sent. */
   readonly onBroken?: ((failure: StoreFailure) => void) | undefined;
 };
 type LoadOptions = FileStoreOptions & { readonly onClose?: (() => Promise<void>) | undefined };
@@ -120,7 +120,7 @@ export class FileStore implements RecordStore {
     });
   }
 
-  /** Waits for changes under way. */
+  /** Waits for pending changes. */
   async close(): Promise<void> {
     await this.#writing;
     this.#broken = unavailable("the store is closed");
@@ -159,7 +159,7 @@ export class FileStore implements RecordStore {
     this.#writing = undefined;
   }
 
-  /** Answers a change that conflicts; true when it has to be written. */
+  /** Responds to a conflicting change; returns true if the change must be written. */
   #isDue({ guest, expectedRevision, answer, fail }: Change): boolean {
     try {
       const current = this.#current(guest);
@@ -226,13 +226,13 @@ export class FileStore implements RecordStore {
   }
 
   #break(why: string, error: unknown): StoreFailure {
-    const failure = unavailable(`${why}; start the quorum anew once the disk is well`, error);
+    const failure = unavailable(`${why}; restart the quorum once the disk is repaired`, error);
     this.#broken = failure;
     this.#options.onBroken?.(failure);
     return failure;
   }
 
-  /** False, and answered, when the file could not be written: then nothing has changed. */
+  /** Fails the change and returns false if the file could not be written, in which case nothing has changed. */
   async #writeNew({ guest, record, expectedRevision, fail }: Change): Promise<boolean> {
     try {
       const bytes = encodeFile({ record, revision: nextRevision(expectedRevision) });
@@ -245,7 +245,10 @@ export class FileStore implements RecordStore {
       return true;
     } catch (error) {
       fail(
-        unavailable(`the record of ${guest} cannot be written (${String(error)}): free space or mend the disk`, error),
+        unavailable(
+          `the record of ${guest} cannot be written (${String(error)}): free space or repair the disk`,
+          error,
+        ),
       );
       return false;
     }
@@ -260,7 +263,7 @@ function fileName(guest: string, suffix: string): string {
   return encodeURIComponent(guest) + suffix;
 }
 
-/** A file that somebody else put here belongs to no guest. */
+/** A foreign file belongs to no guest. */
 function decodeGuest(name: string): string {
   try {
     return decodeURIComponent(name.slice(0, -SUFFIX.length));

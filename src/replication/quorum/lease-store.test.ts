@@ -1,4 +1,4 @@
-/** Leases as the fake keeps them; what every store has to do is in record-store.system.test.ts. */
+/** LeaseStore against fake Leases. The contract of all stores is tested in record-store.system.test.ts. */
 import { describe, expect, test } from "@jest/globals";
 import { FakeLeases, type Fate } from "../../../test/fixtures/quorum/fake-leases.ts";
 import { aRecord } from "../../../test/fixtures/quorum/records.ts";
@@ -39,7 +39,7 @@ describe("names", () => {
   });
 });
 
-test("people see whose record it is and who owns the guest", async () => {
+test("the Lease shows its guest and the owner", async () => {
   const { leases, store } = open();
   await store.compareAndSet("g", undefined, record);
   expect(leases.leases.get("guest-g")).toMatchObject({
@@ -52,27 +52,27 @@ type Case = {
   readonly when: string;
   readonly fates: readonly Fate[];
   readonly outcome: unknown;
-  /** Whether the record is there afterwards. */
+  /** True if the record exists afterwards. */
   readonly isThere: boolean;
 };
 const stored: unknown = { tag: "stored", revision: expect.any(String) as unknown };
 const unknown: unknown = { tag: "unknown", why: expect.any(String) as unknown };
 
 test.each<Case>([
-  { when: "the answer is lost once", fates: ["answerLost"], outcome: stored, isThere: true },
+  { when: "the answer is lost once", fates: ["responseLost"], outcome: stored, isThere: true },
   { when: "the first request does not get there", fates: ["notReached"], outcome: stored, isThere: true },
   { when: "the server asks to wait", fates: [{ status: 429 }], outcome: stored, isThere: true },
   { when: "the token is too old", fates: [{ status: 401 }], outcome: stored, isThere: true },
   { when: "the server fails once", fates: [{ status: 500 }], outcome: stored, isThere: true },
   {
     when: "the answer is lost and then nobody is there",
-    fates: ["answerLost", ...Array<Fate>(20).fill("notReached")],
+    fates: ["responseLost", ...Array<Fate>(20).fill("notReached")],
     outcome: unknown,
     isThere: true,
   },
   {
     when: "the answer is lost, and what is there cannot be read",
-    fates: ["answerLost", "carriedOut", ...Array<Fate>(20).fill("notReached")],
+    fates: ["responseLost", "applied", ...Array<Fate>(20).fill("notReached")],
     outcome: unknown,
     isThere: true,
   },
@@ -87,7 +87,7 @@ test.each<Case>([
   { when: "the server finds it wrong", fates: [{ status: 422 }], outcome: "StoreUnavailable", isThere: false },
   {
     when: "the first answer is lost and then we may not any more",
-    fates: ["answerLost", { status: 403 }],
+    fates: ["responseLost", { status: 403 }],
     outcome: unknown,
     isThere: true,
   },
@@ -99,21 +99,21 @@ test.each<Case>([
   expect((await store.read("g"))?.record).toEqual(isThere ? record : undefined);
 });
 
-test("after a lost answer another's record is a conflict and not ours", async () => {
+test("after a lost response, another writer's record is a conflict", async () => {
   const { leases, store } = open("notReached");
   const setting = store.compareAndSet("g", undefined, record);
   leases.put("guest-g", { [RECORD_ANNOTATION]: JSON.stringify(aRecord({ guest: "g", owner: "b", peer: "a" })) });
   expect(await setting).toMatchObject({ tag: "conflict", current: { record: { owner: "b" } } });
 });
 
-test("of a conflict nobody can read the other side of, it is certain that it was not stored", async () => {
+test("a conflict is definitely not stored, even if the current record cannot be read", async () => {
   const { leases, store } = open();
   await store.compareAndSet("g", undefined, aRecord({ guest: "g", owner: "b", peer: "a" }));
-  leases.fates.push("carriedOut", ...Array<Fate>(20).fill("notReached"));
+  leases.fates.push("applied", ...Array<Fate>(20).fill("notReached"));
   expect(await codeOf(store.compareAndSet("g", undefined, record))).toBe("StoreUnavailable");
 });
 
-test("a Lease that was deleted is not made anew by whoever expects a revision of it", async () => {
+test("a write that expects a revision does not recreate a deleted Lease", async () => {
   const { leases, store } = open();
   const first = await store.compareAndSet("g", undefined, record);
   leases.leases.clear();

@@ -1,17 +1,17 @@
 /**
- * Records in Lease objects of a Kubernetes API server: nothing to install, but a failover waits while the API server is down.
+ * Record store in Kubernetes Leases. It needs no installation, but failover is blocked while the API server is down.
  *
- * One Lease for each guest, all in one namespace. The record is JSON in the annotation `twinrun.dev/quorum-record`; the
- * holder is the record's owner, for people and `kubectl get leases`. Revision: the Lease's resourceVersion, which the server
- * never uses twice, so that a merge patch that names it is the compare-and-set (a patch, unlike a PUT, makes no Lease anew
- * that somebody deleted). Reads name no resourceVersion, and so are answered from etcd's quorum and not from a cache.
+ * One Lease per guest, all in one namespace. The record is JSON in the annotation `twinrun.dev/quorum-record`; the
+ * holder mirrors its owner for `kubectl get leases`. Revision: the resourceVersion, which is never reused, so a merge
+ * patch that includes it is the compare-and-set (unlike a PUT, a patch does not recreate a deleted Lease). Reads
+ * specify no resourceVersion, so they are quorum reads and bypass the cache.
  *
- * A change may be sent again after a lost answer: if the first one got through, the second conflicts and the value that
- * is there is byte for byte ours (every record carries its request's id and version), which counts as stored; if the first
- * comes through after the second, it conflicts itself. Only when the time is up with an answer missing is the outcome unknown.
+ * After a lost response a change may be retried. If the first attempt was applied, the retry conflicts and finds
+ * exactly our value (every record carries its request id and version), which counts as stored. If the first arrives
+ * after the retry, it conflicts itself. The outcome is unknown only if a response is still missing at the deadline.
  *
- * A Lease must never be deleted or restored from a backup while its guest is protected: the record is what keeps the guest
- * from running twice. If that happens, the VM waits for an override (replication/core/generation.ts).
+ * A Lease must never be deleted or restored from a backup while its guest is protected, because the record prevents
+ * split brain. If that happens, the VM waits for an override (replication/core/generation.ts).
  */
 import { createHash } from "node:crypto";
 import { recordLeaseName } from "../../api/guest-names.ts";
@@ -39,9 +39,9 @@ export interface LeaseAccess {
 
 export type LeaseStoreOptions = {
   readonly leases: LeaseAccess;
-  /** The time limit of one attempt. */
+  /** Timeout of one attempt. */
   readonly attemptTimeoutMs?: number | undefined;
-  /** The time limit of the whole operation. */
+  /** Timeout of the entire operation. */
   readonly timeoutMs?: number | undefined;
 };
 
@@ -53,11 +53,11 @@ type Attempt =
 
 export const RECORD_ANNOTATION = "twinrun.dev/quorum-record";
 const GUEST_LABEL = "twinrun.dev/guest";
-/** Lower-case labels separated by dots, of a length that leaves room for the prefix and fits into a label's value. */
+/** Lower-case labels separated by dots, of a length that leaves space for the prefix and fits into a label's value. */
 const PLAIN_NAME = /^(?=.{1,63}$)[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$/;
 const RECORD_LENGTH_MAX = 4_096;
 const ATTEMPT_TIMEOUT_MS = 400;
-/** Shorter than a node waits for an answer, so that the node hears what is wrong. */
+/** Shorter than a node's response timeout, so that the node receives the error. */
 const TIMEOUT_MS = 900;
 const PAUSE_MS = 20;
 const WHYS_MAX = 4;
@@ -66,8 +66,7 @@ const REFUSED_FOR_NOW = new Set([401, 429]);
 const REFUSED = new Set([400, 403, 404, 405, 406, 413, 415, 422]);
 
 /**
- * The name of a guest's Lease. Two guests never share one: whatever is no name of an object is hashed, under a prefix that no
- * other guest's name can give.
+ * Returns the unique name of a guest's Lease. An invalid object name is hashed, under a prefix that no plain name can produce.
  */
 export function leaseNameOf(guest: string): string {
   return PLAIN_NAME.test(guest)
@@ -129,7 +128,7 @@ export class LeaseStore implements RecordStore {
     return Promise.resolve();
   }
 
-  /** After a conflict: reads the present record, and whether it is ours from an attempt whose answer was lost. */
+  /** Reads the current record after a conflict, and checks whether an attempt with a lost response wrote it. */
   async #settle(
     guest: string,
     record: QuorumRecord,
@@ -142,7 +141,7 @@ export class LeaseStore implements RecordStore {
       if (maybeDone && error instanceof StoreFailure) {
         return { tag: "unknown", why: error.message };
       }
-      throw error; // This attempt was refused, and no earlier one can have been carried out.
+      throw error; // This attempt was refused, and no earlier one can have been applied.
     }
     // Parsed, so that both have their fields in the same order.
     return current !== undefined && JSON.stringify(current.record) === JSON.stringify(parseQuorumRecord(record))
@@ -166,7 +165,7 @@ export class LeaseStore implements RecordStore {
     }
   }
 
-  /** The pause before may have ended late: then there is still one attempt, a short one. */
+  /** Allows one short attempt even if the retry delay ran past the deadline. */
   #attemptTime(deadlineMs: number): number {
     return Math.min(this.#attemptTimeoutMs, Math.max(1, deadlineMs - performance.now()));
   }
@@ -193,7 +192,7 @@ function decodeChange(request: LeaseRequest, reply: LeaseReply): Attempt {
   if (status === 200 || status === 201) {
     const revision = readRevision(reply.body);
     return revision === undefined
-      ? { tag: "failed", maybeDone: true, final: false, why: "the API server's answer has no resourceVersion" }
+      ? { tag: "failed", maybeDone: true, final: false, why: "the API server's response has no resourceVersion" }
       : { tag: "stored", revision };
   }
   // There is no Lease to patch: the request expects a revision of a record that does not exist.
@@ -221,7 +220,7 @@ function decodeLease(guest: string, body: unknown): StoredRecord {
     }
     return { record, revision };
   } catch (error) {
-    const says = `Lease ${leaseNameOf(guest)} holds no quorum record of ${guest} (${String(error)}): put back the record that the log of the quorum shows last for it`;
+    const says = `Lease ${leaseNameOf(guest)} holds no quorum record of ${guest} (${String(error)}): restore its last record from the quorum's log`;
     throw new StoreFailure({ code: "RecordDamaged", where: guest }, says, { cause: error });
   }
 }
@@ -246,7 +245,7 @@ function writeReply(reply: LeaseReply): string {
     return reply.why;
   }
   const message = (reply.body as LeaseObject | null)?.message;
-  return `the API server answers ${reply.status}${typeof message === "string" ? `, ${message.slice(0, 200)}` : ""}`;
+  return `the API server returned ${reply.status}${typeof message === "string" ? `, ${message.slice(0, 200)}` : ""}`;
 }
 
 function endUnsettled(maybeDone: boolean, whys: ReadonlySet<string>): SetOutcome {

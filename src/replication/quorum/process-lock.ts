@@ -1,8 +1,8 @@
 /**
- * A lock on a directory that the kernel lets go when its holder dies, however it dies.
+ * A lock on a directory that the kernel releases when its holder dies, however it dies.
  *
  * It is the POSIX record lock that SQLite takes on an empty database file in exclusive mode: Node offers no flock of its
- * own, a file with a process id says nothing across PID namespaces and survives kill -9, and an abstract socket is not
+ * own, a pid file is meaningless across PID namespaces and survives kill -9, and an abstract socket is not
  * seen from another network namespace. Works between containers that share the directory, and on NFS with lockd.
  */
 import { DatabaseSync } from "node:sqlite";
@@ -11,7 +11,7 @@ import { StoreFailure } from "./record-store.ts";
 
 const LOCK_FILE = "lock";
 
-/** Throws a {@link StoreFailure} when another process holds it. Returns what lets it go. */
+/** Throws a {@link StoreFailure} when another process holds it. Returns the unlock function. */
 export function openProcessLock(directory: string): () => void {
   let database: DatabaseSync | undefined;
   try {

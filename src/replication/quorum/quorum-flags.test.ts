@@ -41,7 +41,7 @@ test.each([
   expect(() => parseQuorumFlags(args)).toThrow(failureWith(says));
 });
 
-test("what they mean", () => {
+test("valid flags are parsed", () => {
   expect(parseQuorumFlags(["--listen", "10.0.0.1:7800,[fd00::1]:7800", ...file, ...tls])).toEqual({
     hosts: ["10.0.0.1", "fd00::1"],
     port: 7800,

@@ -24,7 +24,7 @@ export type QuorumFlags = {
   readonly port: number;
   readonly store: StoreChoice;
   readonly tls: TlsFiles;
-  /** The directory for the files that probes look at. */
+  /** The directory for the files that probes check. */
   readonly healthDirectory: string | undefined;
   readonly recordsMax: number | undefined;
   readonly logLevel: LogLevel;
@@ -125,7 +125,7 @@ function refuseHalves(values: Values, one: Flag, other: Flag): void {
 
 function parseNamespace(name: string | undefined): string | undefined {
   if (name !== undefined && !/^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/.test(name)) {
-    throw new FlagFailure(`--namespace ${name} is no name of a namespace`);
+    throw new FlagFailure(`--namespace ${name} is not a valid namespace name`);
   }
   return name;
 }
@@ -133,7 +133,7 @@ function parseNamespace(name: string | undefined): string | undefined {
 function parseEtcdUrl(text: string): string {
   const url = URL.parse(text);
   if (url === null || !["http:", "https:"].includes(url.protocol) || url.pathname !== "/") {
-    throw new FlagFailure(`--store: ${text} is no etcd address like https://10.0.0.1:2379`);
+    throw new FlagFailure(`--store: ${text} is not an etcd address like https://10.0.0.1:2379`);
   }
   return url.origin;
 }

@@ -1,10 +1,10 @@
 /**
- * The quorum on the network: who may ask, how much, how fast, and what the log says of it.
+ * Quorum network server: authentication, rate limits and request logging.
  *
- * Limits, so that one node gone wild cannot keep the others from failing over: per connection 16 calls in flight and
- * 100 calls a second (bursts of 200), beyond which we simply stop reading from it; 16 KiB a message; connections per node
- * and in total as in platform/net/secure-listener.ts; a connection silent for a minute is closed, since clients ask for the
- * health every few seconds.
+ * Limits prevent one misbehaving node from blocking the failovers of others. Per connection: 16 calls in flight and 100
+ * calls per second (bursts of 200), beyond which the server stops reading, and 16 KiB per message. Connection limits
+ * are in platform/net/secure-listener.ts. A connection that is idle for a minute is closed, since clients send a health
+ * check every few seconds.
  */
 import { FrameConnection } from "../../platform/net/frame-connection.ts";
 import { encodePeerUri } from "../../platform/net/peer-identity.ts";
@@ -61,8 +61,8 @@ export class QuorumServer {
     const listener = await SecureListener.open({
       ...options,
       expected: { service: "node" },
-      // The operator may read records and remove those of guests that are gone. Any other change that it asks for is
-      // refused, because it is no node.
+      // The operator may read records and remove those of deleted guests. Any other change is refused, because it is
+      // not a node.
       alsoServices: ["operator"],
       onSocket: (socket, peer) => {
         const decoder = new QuorumMessageDecoder();
@@ -93,7 +93,7 @@ export class QuorumServer {
     return this.#service.isStoreHealthy();
   }
 
-  /** Answers what was asked, refuses what comes, then ends every connection. */
+  /** Shuts down gracefully: completes pending calls, refuses new ones, then closes every connection. */
   async close(): Promise<void> {
     const endMs = performance.now() + STOP_GRACE_MS;
     for (const caller of this.#callers) {
@@ -163,7 +163,7 @@ class Caller {
       if (!(error instanceof QuorumWireFailure)) {
         throw error;
       }
-      // The id may be wrong too, so this connection cannot go on.
+      // The id may be wrong too, so this connection cannot continue.
       this.#log.warn({ error }, "bad message");
       this.#send(0, { tag: "notDone", code: "BadRequest", why: error.message });
       this.#connection.close();
@@ -201,12 +201,12 @@ class Caller {
     return false;
   }
 
-  /** An error that is no StoreFailure is a bug: it is not caught, and the process ends. */
+  /** Any error other than a StoreFailure is a bug: it is not caught, and the process exits. */
   async #answer(message: CallMessage): Promise<void> {
     const startedMs = performance.now();
     this.#inFlight += 1;
     const answer: QuorumAnswer = this.#isStopping
-      ? { tag: "notDone", code: "Stopping", why: "this quorum process is stopping: ask another or again" }
+      ? { tag: "notDone", code: "Stopping", why: "this quorum process is stopping: retry, or use another replica" }
       : await this.#service.answer(this.#connection.peer, message);
     this.#inFlight -= 1;
     this.#send(message.id, answer);
@@ -222,9 +222,9 @@ class Caller {
 
   #report({ call }: CallMessage, answer: QuorumAnswer, tookMs: number): void {
     const fields = { call: call.tag, answer, tookMs: Math.round(tookMs * 100) / 100 };
-    // Every engine asks for the health again and again, and says itself what is wrong.
+    // Engines poll the health constantly, and report failures themselves.
     if (call.tag !== "health" && (answer.tag === "notDone" || answer.tag === "unknown")) {
-      this.#log.warn({ ...fields, ...(call.tag === "change" ? call : {}) }, "call could not be carried out");
+      this.#log.warn({ ...fields, ...(call.tag === "change" ? call : {}) }, "call failed");
     } else if (call.tag === "change") {
       const { guest, by, change, requestId, expectedVersion } = call.request;
       this.#log.info({ ...fields, guest, by, change, requestId, expectedVersion }, `${change.tag} ${answer.tag}`);

@@ -1,10 +1,9 @@
 /**
- * Carries out one call of a node on the store: reads the record, asks the rules (replication/core/quorum-record.ts), and stores
- * what they grant by compare-and-set.
+ * Quorum service: reads the record, evaluates the rules (replication/core/quorum-record.ts), and stores a grant by
+ * compare-and-set.
  *
- * The service keeps no record itself, so any number of replicas may run on one store, and a replica may die between any two
- * steps: the caller repeats the request with its requestId, and the rules know it again. A grant is answered only after
- * the store said that it is durable.
+ * The service is stateless, so any number of replicas may share one store, and a replica may die at any step: the
+ * caller retries with the same requestId, which the rules recognize. A grant is returned only once it is durable.
  */
 import { decideQuorumRequest, type QuorumRecord, type QuorumRequest } from "../core/quorum-record.ts";
 import type { PeerIdentity } from "../../platform/net/peer-identity.ts";
@@ -59,7 +58,7 @@ export class QuorumService {
 
   async #change(caller: PeerIdentity, request: QuorumRequest): Promise<QuorumAnswer> {
     if (caller.service !== "node" || caller.name !== request.by) {
-      const why = `${caller.service} ${caller.name} asks in the name of node ${request.by}: give each node the certificate of its own name`;
+      const why = `${caller.service} ${caller.name} sent a request on behalf of node ${request.by}: give each node a certificate with its own name`;
       return { tag: "notDone", code: "ForeignNode", why };
     }
     for (let round = 0; round < ROUNDS_MAX; round += 1) {
@@ -79,7 +78,7 @@ export class QuorumService {
     return {
       tag: "notDone",
       code: "Contended",
-      why: `the record of ${request.guest} is changed all the time: ask again`,
+      why: `the record of ${request.guest} keeps changing: try again`,
     };
   }
 
@@ -115,7 +114,7 @@ export class QuorumService {
   /** The caller must know that the guest is gone, because without a record nothing prevents a side from starting it. */
   async #remove(caller: PeerIdentity, guest: string): Promise<QuorumAnswer> {
     if (caller.service !== "operator") {
-      const why = `${caller.service} ${caller.name} asks to remove the record of ${guest}: that is the operator's to ask`;
+      const why = `${caller.service} ${caller.name} may not remove the record of ${guest}: only the operator may`;
       return { tag: "notDone", code: "ForeignNode", why };
     }
     if (this.#store.remove === undefined) {
@@ -126,14 +125,14 @@ export class QuorumService {
     return { tag: "removed" };
   }
 
-  /** Nodes must learn that the store answers only reads before they need a write. */
+  /** Nodes must learn that the store is read-only before they need a write. */
   async #tellHealth(): Promise<QuorumAnswer> {
     const storeAnswers = await this.isStoreHealthy();
     const why = storeAnswers ? await this.#store.findObstacle?.() : undefined;
     return why === undefined ? { tag: "health", storeAnswers } : { tag: "notDone", code: "StoreUnavailable", why };
   }
 
-  /** The result of one check is used for half a second, however many engines ask. */
+  /** The result is cached for half a second. */
   isStoreHealthy(): Promise<boolean> {
     const nowMs = performance.now();
     if (this.#health === undefined || nowMs - this.#health.atMs > HEALTH_AGE_MS) {

@@ -1,4 +1,4 @@
-/** The service and its client over real mutual TLS; the store is real, or a small one that can be told to misbehave. */
+/** The service and its client over real mutual TLS; the store is real, or a small one with fault injection. */
 import { afterAll, afterEach, beforeAll, describe, expect, jest, test } from "@jest/globals";
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer, type AddressInfo, type Server } from "node:net";
@@ -112,7 +112,7 @@ async function until(condition: () => boolean, what: string): Promise<void> {
 }
 
 describe("the rules over the wire", () => {
-  test("a pair's life: created, in sync, taken over; the old owner is told who owns the guest now", async () => {
+  test("a pair's lifecycle: created, in sync, taken over; the old owner learns the new owner", async () => {
     const { port } = await serve(await newStore());
     const [a, b] = [ask("a", [port]), ask("b", [port])];
     expect(await reading(a)).toBeUndefined();
@@ -133,7 +133,7 @@ describe("the rules over the wire", () => {
     expect(await reading(a)).toEqual(taken.tag === "granted" ? taken.record : undefined);
   });
 
-  test("[quorum-grants-once] of both sides asking at once on one version exactly one is granted", async () => {
+  test("[quorum-grants-once] exactly one of two concurrent requests on one version is granted", async () => {
     const { port } = await serve(await newStore());
     const [a, b] = [ask("a", [port]), ask("b", [port])];
     await a.ask(request("a", "create", 0, { tag: "create", peer: "b" }));
@@ -157,7 +157,7 @@ describe("the rules over the wire", () => {
     }
   });
 
-  test("a repeated request is done once; a replayed one of an old version not at all", async () => {
+  test("a repeated request is applied once, and a replayed one of an old version is not applied", async () => {
     const { port } = await serve(await newStore());
     const a = ask("a", [port]);
     const create = request("a", "a1", 0, { tag: "create", peer: "b" });
@@ -175,8 +175,8 @@ describe("the rules over the wire", () => {
   });
 });
 
-describe("who may ask", () => {
-  test("a node cannot speak for another one", async () => {
+describe("authorization", () => {
+  test("a node cannot impersonate another one", async () => {
     const { port } = await serve(await newStore());
     const [a, b] = [ask("a", [port]), ask("b", [port])];
     await a.ask(request("a", "a1", 0, { tag: "create", peer: "b" }));
@@ -186,7 +186,7 @@ describe("who may ask", () => {
     expect(await reading(a)).toMatchObject({ version: 1, peerState: "Stale" });
   });
 
-  test("the operator removes the record of a guest that is gone, and nobody else does", async () => {
+  test("only the operator can remove the record of a deleted guest", async () => {
     const { port } = await serve(await newStore());
     const a = ask("a", [port]);
     await a.ask(request("a", "a1", 0, { tag: "create", peer: "b" }));
@@ -196,7 +196,7 @@ describe("who may ask", () => {
     await operator.remove("guest");
     expect(await reading(a)).toBeUndefined();
     await operator.remove("guest");
-    // It removes and looks, and asks for nothing else.
+    // It may only read and remove.
     expect(await operator.ask(request("a", "o1", 0, { tag: "create", peer: "b" }))).toMatchObject({
       tag: "unreachable",
       failure: { detail: { code: "ForeignNode" } },
@@ -229,12 +229,12 @@ describe("who may ask", () => {
     ]);
   });
 
-  test("where records are objects of the API server the operator is told so", async () => {
+  test("removal is refused with an explanation if records are API objects", async () => {
     const { port } = await serve(new LeaseStore({ leases: new FakeLeases() }));
     await expect(ask("o", [port]).remove("guest")).rejects.toThrow(failureWith("BadRequest", "API"));
   });
 
-  test("a quorum's certificate is none of a node, and a node's none of a quorum", async () => {
+  test("quorum and node certificates are not interchangeable", async () => {
     const { port } = await serve(await newStore());
     const outcome = await ask("q", [port], { timing: { askTimeoutMs: 400 } }).ask(
       request("q", "r", 0, { tag: "create", peer: "b" }),
@@ -286,7 +286,7 @@ describe("bad input", () => {
     expect(await reading(ask("a", [port]))).toBeUndefined();
   });
 
-  test("a call of another version is refused with both named, and the connection stays", async () => {
+  test("a version mismatch is refused and names both versions, and the connection stays open", async () => {
     const { port } = await serve(await newStore());
     const raw = await connectRaw(port);
     raw.write(encodeQuorumMessage({ version: 2, id: 9, call: { tag: "read", guest: "guest" } }));
@@ -305,7 +305,7 @@ describe("bad input", () => {
     ]);
   });
 
-  test("a node that asks without end is slowed down, and others are not", async () => {
+  test("a flooding node is throttled, and others are not", async () => {
     // With a frozen clock the rate limit allows one burst per connection and nothing more.
     jest.spyOn(performance, "now").mockReturnValue(performance.now());
     const { port } = await serve(await newStore());
@@ -319,14 +319,14 @@ describe("bad input", () => {
     expect(raw.answers).toHaveLength(200);
   });
 
-  test("a connection that says nothing is closed", async () => {
+  test("an idle connection is closed", async () => {
     const { port } = await serve(await newStore(), { silenceMs: 100 });
     const raw = await connectRaw(port);
     await until(() => raw.isClosed(), "closed");
   });
 });
 
-/** A store whose answers can be held back or spoiled. */
+/** A store whose responses can be delayed or made to fail. */
 class WilfulStore implements RecordStore {
   readonly #inner: RecordStore;
   beforeRead: () => Promise<void> = () => Promise.resolve();
@@ -359,10 +359,10 @@ class WilfulStore implements RecordStore {
 const never = (): Promise<void> => new Promise(() => undefined);
 const create = request("a", "a1", 0, { tag: "create", peer: "b" });
 
-describe("what the client makes of faults", () => {
+describe("client outcomes under faults", () => {
   const timing = { askTimeoutMs: 2_400, answerTimeoutMs: 600, healthEveryMs: 50 };
 
-  test("the store does not take it: unreachable, with the reason", async () => {
+  test("the store rejects the write: unreachable, with the reason", async () => {
     const store = new WilfulStore(await newStore());
     store.beforeSet = () =>
       Promise.reject(new StoreFailure({ code: "StoreUnavailable", why: "full" }, "the disk is full"));
@@ -372,7 +372,7 @@ describe("what the client makes of faults", () => {
     expect(outcome.tag === "unreachable" ? outcome.failure.message : "").toContain("the disk is full");
   });
 
-  test("no answer ever: unknown, though it was carried out", async () => {
+  test("no response at all: unknown, although it was applied", async () => {
     const store = new WilfulStore(await newStore());
     store.afterSet = () => {
       store.beforeRead = never;
@@ -387,7 +387,7 @@ describe("what the client makes of faults", () => {
     expect(store.sets).toBe(1);
   });
 
-  test("no answer the first time: repeated over a new connection, carried out once", async () => {
+  test("the first response is lost: retried on a new connection and applied once", async () => {
     const store = new WilfulStore(await newStore());
     store.afterSet = () => {
       store.afterSet = () => Promise.resolve();
@@ -398,7 +398,7 @@ describe("what the client makes of faults", () => {
     expect(store.sets).toBe(1);
   });
 
-  test("the first replica hangs: the second is asked after a moment, and the request is carried out once", async () => {
+  test("the first replica hangs: the request is hedged to the second and applied once", async () => {
     const store = new WilfulStore(await newStore());
     const hanging = new WilfulStore(store);
     hanging.beforeSet = never;
@@ -411,7 +411,7 @@ describe("what the client makes of faults", () => {
     expect(store.sets).toBe(1);
   });
 
-  test("nothing listens: unreachable, soon, naming the endpoint; asked again once it is there", async () => {
+  test("nothing listens: quickly unreachable, naming the endpoint; works again once it is up", async () => {
     const probe = await new Promise<Server>((resolve) => {
       const server = createServer().listen(0, "127.0.0.1", () => {
         resolve(server);
@@ -432,7 +432,7 @@ describe("what the client makes of faults", () => {
     expect(seen).toEqual([true, false]);
   });
 
-  test("something accepts and never answers: unreachable, for nothing was sent", async () => {
+  test("a server accepts but never responds: unreachable, because nothing was sent", async () => {
     const silent = createServer((socket) => socket.on("error", () => undefined));
     await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));
     closing.push(() => silent.close());
@@ -442,7 +442,7 @@ describe("what the client makes of faults", () => {
     a.close();
   });
 
-  test("the quorum is reachable only while its store answers", async () => {
+  test("the quorum is reachable only while its store responds", async () => {
     const store = await newStore();
     let isDown = false;
     const read: RecordStore["read"] = (guest) =>
@@ -461,7 +461,7 @@ describe("what the client makes of faults", () => {
     await until(() => a.reachable, "reachable again");
   });
 
-  test("a replica that owes an answer is not asked first", async () => {
+  test("a replica with an overdue response is not tried first", async () => {
     const store = await newStore();
     let isHung = false;
     let hungCount = 0;
@@ -489,7 +489,7 @@ describe("what the client makes of faults", () => {
     expect(hungCount).toBe(1);
   });
 
-  test("stopping: what was asked is answered, then the connection ends", async () => {
+  test("shutdown: pending calls complete before the connection closes", async () => {
     const store = new WilfulStore(await newStore());
     store.beforeSet = () => new Promise((resolve) => setTimeout(resolve, 100));
     const server = await serve(store);
@@ -503,7 +503,7 @@ describe("what the client makes of faults", () => {
 });
 
 describe("endpoints that change while connections are up", () => {
-  test("a replica that stays keeps its connection, one that comes is asked, one that goes is not", async () => {
+  test("a remaining replica keeps its connection, an added one is used, and a removed one is not", async () => {
     const store = await newStore();
     const [first, second] = [await serve(store), await serve(store)];
     const changes: boolean[] = [];
@@ -530,7 +530,7 @@ describe("endpoints that change while connections are up", () => {
     expect(changes.at(-1)).toBe(true);
   });
 
-  test("a question under way at a replica that goes is asked of one that stays", async () => {
+  test("a request in flight to a removed replica is retried on a remaining one", async () => {
     const store = await newStore();
     const silent: RecordStore = {
       read: () => new Promise(() => undefined),

@@ -1,6 +1,6 @@
 /**
- * What every store has to do, on each of them: the directory, the fake disk, etcd with one member and with three, and
- * Leases as the fake keeps them (those of a real API server: test/kubernetes/lease-store.test.ts).
+ * Record store contract tests on a directory, the fake disk, etcd with one and three members, and fake Leases (for a
+ * real API server, see test/kubernetes/lease-store.test.ts).
  */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -53,7 +53,7 @@ const codeOf = (promise: Promise<unknown>): Promise<string> =>
   );
 
 describe("an etcd that misbehaves", () => {
-  test("a member that says nothing is not waited for", async () => {
+  test("a silent member is not waited for", async () => {
     const way = await openSwallower(present(one.urls[0], "url"));
     const urls = [way.url, present(one.urls[0], "url")];
     const store = new EtcdStore({ urls, attemptTimeoutMs: 60_000, timeoutMs: 120_000 });
@@ -66,7 +66,7 @@ describe("an etcd that misbehaves", () => {
     await store.close();
   });
 
-  test("an answer lost on every way is unknown, and a later read shows that it was stored", async () => {
+  test("a response lost on every path is unknown, and a later read shows that it was stored", async () => {
     const way = await openSwallower(present(one.urls[0], "url"));
     const store = new EtcdStore({ urls: [way.url], timeoutMs: 2_000 });
     await store.read("warm");
@@ -79,7 +79,7 @@ describe("an etcd that misbehaves", () => {
     await store.close();
   });
 
-  test("an answer lost on one way is made good on another, and carried out once", async () => {
+  test("a write whose response is lost is retried on another path and applied once", async () => {
     const way = await openSwallower(present(one.urls[0], "url"));
     const store = new EtcdStore({ urls: [way.url, ...one.urls] });
     await store.read("warm");
@@ -97,7 +97,7 @@ describe("an etcd that misbehaves", () => {
     await store.close();
   });
 
-  test("a value that is no record is reported, not used", async () => {
+  test("a value that is not a record is reported, not used", async () => {
     const [url = ""] = one.urls;
     const key = Buffer.from("/twinrun/quorum/strange").toString("base64");
     const body = JSON.stringify({ key, value: Buffer.from('{"owner":"a"}').toString("base64") });
@@ -112,7 +112,7 @@ const call = async (url: string, path: string, body: object): Promise<number> =>
   (await fetch(`${url}${path}`, { method: "POST", body: JSON.stringify(body) })).status;
 const encode = (text: string): string => Buffer.from(text).toString("base64");
 
-describe("an etcd that has authentication switched on", () => {
+describe("an etcd that has authentication enabled", () => {
   let etcd: EtcdCluster;
   let url = "";
   const record = aRecord({ guest: "web" });
@@ -147,7 +147,7 @@ describe("an etcd that has authentication switched on", () => {
       attemptTimeoutMs: 4_000,
     });
 
-  test("[etcd-auth] knows the quorum by its user, also after the token has ended", async () => {
+  test("[etcd-auth] authenticates the quorum's user, even after the token has expired", async () => {
     const store = open("password");
     expect(await store.compareAndSet("web", undefined, record)).toMatchObject({ tag: "stored" });
     await new Promise((resolve) => setTimeout(resolve, 2_500));
@@ -159,7 +159,7 @@ describe("an etcd that has authentication switched on", () => {
   test.each([
     ["without a user", () => new EtcdStore({ urls: etcd.urls, timeoutMs: 2_000 }), /quorum[.]etcd[.]userSecret/],
     ["with a wrong password", () => open("wrong"), []],
-  ])("says what to do %s", async (_how, start, says) => {
+  ])("suggests a fix %s", async (_how, start, says) => {
     const store = start();
     await expect(store.read("web")).rejects.toThrow(failureWith("StoreUnavailable", says, varying(/^.*;/)));
     expect(await codeOf(store.compareAndSet("web", undefined, record))).toBe("StoreUnavailable");
@@ -185,7 +185,7 @@ test("[etcd-no-space] an etcd without space: certainly not stored, with the reme
   const caller = { service: "node", name: "node-a" } as const;
   const health = { version: QUORUM_WIRE_VERSION, id: 1, call: { tag: "health" } } as const;
   const service = new QuorumService(store);
-  expect(await service.isStoreHealthy()).toBe(true); // A replica that is not Ready could not even be asked who owns a guest.
+  expect(await service.isStoreHealthy()).toBe(true); // A replica that is not Ready could not even serve reads.
   expect(await service.answer(caller, health)).toMatchObject({ tag: "notDone", why: expect.stringMatching(/alarm/) });
   await Promise.all([store.close(), etcd.close()]);
 });
@@ -196,7 +196,7 @@ test("the leader of three members is killed under load: every acknowledged chang
   let revision: string | undefined;
   let unknown = 0;
   let killing: Promise<void> | undefined;
-  /** The load goes on for 50 changes after the leader's death. */
+  /** The load continues for 50 changes after the leader's death. */
   let lastVersion = Infinity;
   while (version < lastVersion) {
     if (version >= 20) {
@@ -213,7 +213,7 @@ test("the leader of three members is killed under load: every acknowledged chang
     }
     if (outcome.tag === "unknown") {
       unknown += 1;
-      continue; // The same record again: either it is there already, byte for byte, or it gets there now.
+      continue; // Retry the same record: it is either stored already, byte for byte, or is stored now.
     }
     version += 1;
     revision = outcome.revision;

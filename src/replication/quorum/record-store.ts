@@ -1,11 +1,10 @@
 /**
- * Where the quorum keeps its records: the guest's record, and a revision that changes whenever the record does.
+ * Record store interface: each guest's record, with a revision that changes whenever the record does.
  *
- * Contract of every store: `compareAndSet` stores only if the revision is still the expected one (undefined: there is no
- * record yet); once it said `stored`, every later `read`, after any crash, sees that record or a later one.
- * `unknown` means that it may or may not
- * have been stored, or still may be; a later read decides. A {@link StoreFailure} means that it was not stored and never
- * will be by that call. `read` never returns what a crash could still take back.
+ * Contract: `compareAndSet` stores only if the revision is still the expected one (undefined: there is no record yet).
+ * After `stored`, every later `read`, even after a crash, returns that record or a later one. `unknown` means that it
+ * may have been stored, or still may be; a later read decides. A {@link StoreFailure} means that this call did not
+ * store it and never will. `read` returns only durable records.
  */
 import { Failure } from "../../lib/failure.ts";
 import type { QuorumRecord } from "../core/quorum-record.ts";
@@ -23,11 +22,11 @@ export interface RecordStore {
   /** The number of records. It may include other entries of the same prefix or namespace. */
   count(): Promise<number>;
   /**
-   * Of a guest that is gone and whose name is never used again; repeating it does no harm. Absent where records are objects of the
-   * API server: there the operator removes them with the guest's other ones.
+   * Removes the record of a deleted guest, whose name is never reused. Idempotent. Absent if records are API objects,
+   * which the operator deletes with the guest's other objects.
    */
   remove?(guest: string): Promise<void>;
-  /** Why no change could be stored now, with the remedy, although reads are answered; undefined while one could. */
+  /** Returns the reason that writes would fail although reads work, with the fix; otherwise undefined. */
   findObstacle?(): Promise<string | undefined>;
   close(): Promise<void>;
 }
@@ -35,8 +34,8 @@ export interface RecordStore {
 export type StoreFailureDetail =
   /** Another process has the directory open. */
   | { readonly code: "StoreLocked"; readonly directory: string }
-  /** A record's file or value is not what we wrote. */
+  /** A record's file or value is corrupt. */
   | { readonly code: "RecordDamaged"; readonly where: string }
-  /** The store cannot be used now; the request was not carried out. */
+  /** The store cannot be used now; the request was not applied. */
   | { readonly code: "StoreUnavailable"; readonly why: string };
 export class StoreFailure extends Failure<StoreFailureDetail> {}

@@ -1,6 +1,6 @@
 /**
- * The few operations on one directory that the file store needs, one system call each, so that tests can stand between
- * any two of them: a process killed there, or a disk that forgets what was not synced.
+ * File system interface of the file store. Each operation is one system call, so that tests can inject a process kill
+ * or a loss of unsynced data between any two.
  */
 import { open, readFile, readdir, rename, rm, type FileHandle } from "node:fs/promises";
 import { join } from "node:path";

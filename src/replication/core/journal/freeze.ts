@@ -1,34 +1,34 @@
 /**
- * How a guest's file systems are frozen for a recovery point, so that files on its disks are as a backup tool would want them.
+ * File system freeze protocol, for application-consistent recovery points.
  *
- * The side that sends the guest's points wants it, which is the standby as a rule; the guest runs at the primary. So the words go
- * from engine to engine (the frame guestFreeze), and from the primary's engine over its agent to a process that freezes this one
- * guest once (main/freeze.ts), and thaws it whatever becomes of all others.
+ * The side that sends the points, usually the standby, requests the freeze, but the guest runs on the primary. So
+ * messages travel between the engines (the guestFreeze frame), and from the primary's engine through its agent to a
+ * one-shot process (main/freeze.ts), which thaws the guest even if all other processes die.
  *
- *   wish  freeze  ------>
- *   news          <------  frozen     all that was written before belongs to the epoch that is named, or an earlier one
- *         (the point is cut at the end of that epoch, or a later one)
- *   wish  thaw    ------>
- *   news          <------  thawed     with the reason if the guest was not frozen all the time until `thaw` came
+ *   request  freeze  ------>
+ *   update           <------  frozen     all earlier writes belong to the given epoch or an earlier one
+ *            (the point is cut at the end of that epoch, or a later one)
+ *   request  thaw    ------>
+ *   update           <------  thawed     with a reason if the guest did not stay frozen until `thaw`
  *
- * `thawed` may come at any time, also instead of `frozen`. Who hears nothing takes the guest for thawed: nothing else would ever
- * be true for long.
+ * `thawed` may arrive at any time, even instead of `frozen`. Without a response the guest is assumed to be thawed,
+ * because no freeze lasts long.
  */
 export type FreezeRequest = "freeze" | "thaw";
 
 export type FreezeUpdate =
   | { readonly tag: "frozen" }
-  /** `why`: the guest was not frozen when `thaw` came, or never; empty if it was. */
+  /** `why`: the reason if the guest was not frozen when `thaw` arrived; otherwise empty. */
   | { readonly tag: "thawed"; readonly why: string };
 
-/** What engines tell each other about a freeze; `epoch` is 0 where it has no meaning. */
+/** A freeze message between engines; `epoch` is 0 where it does not apply. */
 export type FreezeWord = { readonly epoch: number } & ({ readonly tag: FreezeRequest } | FreezeUpdate);
 
-/** Who freezes a guest that runs on this host. */
+/** The endpoint that freezes a guest on this host. */
 export type FreezeTarget =
-  /** The agent in the guest, through the socket that QEMU listens on for it. */
+  /** The guest agent, through QEMU's socket for it. */
   | { readonly tag: "guestAgent"; readonly socketPath: string }
-  /** KubeVirt's launcher, which has that socket for itself. */
+  /** KubeVirt's launcher, which holds that socket exclusively. */
   | {
       readonly tag: "launcher";
       readonly socketPath: string;
@@ -37,9 +37,9 @@ export type FreezeTarget =
       readonly name: string;
     };
 
-/** Between an agent and main/freeze.ts, over Node's IPC channel; the process thaws the guest when that ends. */
+/** IPC messages between an agent and main/freeze.ts. The process thaws the guest when the channel closes. */
 export type ToFreezer = { readonly tag: FreezeRequest; readonly target: FreezeTarget };
 export type FromFreezer = FreezeUpdate;
 
-/** The most characters that a reason may have. */
+/** Maximum length of a reason, in characters. */
 export const FREEZE_REASON_MAX = 512;

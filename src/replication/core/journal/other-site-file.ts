@@ -1,2 +1,4 @@
-/** The file in a guest's run directory in which engines keep that another site runs the guest. Agents only look for it. */
+/**
+ * Marker file in a guest's run directory: another site runs the guest. Engines write it; agents only check that it exists.
+ */
 export const OTHER_SITE_FILE = "superseded.json";

@@ -1,8 +1,9 @@
 /**
- * Where the recovery points of a guest go, and what the processes that make and send them say of it.
+ * Recovery point settings, and the reports and messages of the processes that create and send the points.
  *
- * A point is what all disks of a guest held at one instant, kept by a vault far away. The engine of one side logs the guest's writes;
- * a courier, which is a process of its own, asks it for them (source-port.ts) and sends them to the vault (vault-wire.ts).
+ * A point is the content of all of a guest's disks at one instant, stored in a remote vault. One side's engine logs the
+ * guest's writes. A courier, a separate process, fetches them (source-port.ts) and sends them to the vault
+ * (vault-wire.ts).
  */
 import { type Endpoint, type TlsFiles } from "../../../lib/endpoint.ts";
 import {
@@ -19,44 +20,46 @@ import {
   type ParsedFields,
 } from "../../../lib/message-parsers.ts";
 
-/** How the owner of the guest wants its recovery points; see `DRPolicy`. */
+/** A guest's recovery point settings; see `DRPolicy`. */
 export type RecoveryOrder = {
-  /** The name of the policy, for people. */
+  /** The policy's name, for display. */
   readonly policy: string;
   readonly vault: Endpoint;
-  /** The certificate of the protected site; the vault's certificate comes from the same authority. */
+  /** The source site's certificate. The vault's is issued by the same CA. */
   readonly tls: TlsFiles;
   readonly guest: RecoveredGuest;
-  /** The newest whole point at the vault is never to be older than this. */
+  /** The RPO: the maximum age of the latest complete point in the vault. */
   readonly objectiveSeconds: number;
-  /** With Application one point an hour shows frozen file systems. The default is Crash. */
+  /** With Application, one point per hour is taken with frozen file systems. Default: Crash. */
   readonly consistency?: PointKind | undefined;
-  /** Guests of one site with the same group name belong together, and have points of the same instant. */
+  /** Guests of one site with the same group name get simultaneous points. */
   readonly group?: string | undefined;
-  /** Whether the guest stands still here while another site runs it; undefined: Stop. */
+  /** The action while another site runs the guest. Default: Stop, which pauses it here. */
   readonly whenSuperseded?: "Stop" | "Alert" | undefined;
-  /** What all couriers of a node together may send; undefined: as much as the line carries. */
+  /** Bandwidth limit shared by all couriers of a node; undefined: unlimited. */
   readonly bandwidth?: RecoveryBandwidth | undefined;
   /** The IANA time zone of the bandwidth's hours; undefined: that of the agent. */
   readonly timeZone?: string | undefined;
-  /** Points from which the guest goes on instead of booting, as long as a standby has its memory; undefined: none. */
+  /** Schedule of points with memory, from which the guest resumes instead of booting. Needs a standby with the memory. */
   readonly memory?: { readonly everyMinutes: number } | undefined;
-  /** How often the vault is asked to test a point; undefined: as its own schedule says. */
+  /** Interval between recovery tests; undefined: the vault's own schedule. */
   readonly tests?: { readonly everyDays: number } | undefined;
-  /** On a disk, for the log of what was not sent yet; the engine makes a folder of the guest's name in it. */
+  /** On-disk directory for the log of unsent writes. The engine creates a subdirectory named after the guest. */
   readonly directory: string;
 };
 
-/** The most characters that a {@link RecoveredGuest}'s manifest may have. */
+/** Maximum length of a {@link RecoveredGuest}'s manifest, in characters. */
 export const MANIFEST_LENGTH_MAX = 128 * 1024;
-/** The most points of a VM that a reader has requested by name. Locks and runs may hold more points than retention does. */
+/** Maximum points listed for a VM that is requested by name. Locks and runs may hold more points than retention does. */
 export const FULL_LIST_POINTS_MAX = 2_048;
 const SENTENCE_CHARACTERS_MAX = 4096;
 
 export const aSentence = aTextOf(SENTENCE_CHARACTERS_MAX);
 export const someDisks = aList(anObject({ id: aName, bytes: aNumber }));
 
-/** What it takes to start a guest from its disks somewhere else. No paths, no programs: a vault runs nothing that a source names. */
+/**
+ * The hardware needed to start a guest elsewhere. It has no paths or executables: a vault runs nothing that a source names.
+ */
 export type RecoveredMachine = ParsedBy<typeof aMachine>;
 const aMachine = anObject({
   processors: aNumber,
@@ -68,7 +71,7 @@ const aMachine = anObject({
   nics: aList(anObject({ mac: aName, model: aWord("virtio", "e1000", "e1000e", "rtl8139") })),
 });
 
-/** A guest as a vault knows it. Its name may be used anew by another one, `uid` never. */
+/** A guest's identity in a vault. Its name may be reused, but never its `uid`. */
 export type RecoveredGuest = ParsedBy<typeof aRecoveredGuest>;
 export const aRecoveredGuest = anObject({
   uid: aName,
@@ -82,7 +85,7 @@ export const aRecoveredGuest = anObject({
 export type RecoveryBandwidth = {
   /** The limit outside of `hours`; undefined means no limit. */
   readonly mibPerSecond?: number | undefined;
-  /** Local time, HH:MM; the first one that fits counts. One that ends before it begins goes past midnight. */
+  /** Windows in local time, HH:MM; the first match applies. One that ends before it starts spans midnight. */
   readonly hours?: readonly { readonly from: string; readonly to: string; readonly mibPerSecond: number }[] | undefined;
 };
 
@@ -94,11 +97,11 @@ export const aPointKind = aWord("Crash", "Application");
 export type PointGroup = ParsedBy<typeof aPointGroup>;
 export const aPointGroup = anObject({
   name: aName,
-  /** How many guests have such a point. */
+  /** The number of guests with such a point. */
   size: aNumber,
 });
 
-/** Names the kind of a point in a cell of a table. */
+/** Formats a point's kind for a table cell. */
 export const describeKind = (kind: PointKind, hasMemory: boolean | undefined): string =>
   hasMemory === true ? `${kind}, memory` : kind;
 
@@ -112,105 +115,105 @@ export const aPointTest = anObject({
 /** A point as the vault lists it. */
 export type PointSummary = ParsedBy<typeof aPoint>;
 export const aPoint = anObject({
-  /** Counts up for each guest. */
+  /** Sequence number, per guest. */
   number: aNumber,
-  /** The instant that it shows, by the clock of the source; ISO 8601. */
+  /** The capture time by the source's clock; ISO 8601. */
   at: aName,
   kind: aPointKind,
   /** Absent for a point that was not cut together with a group. */
   group: optional(aPointGroup),
-  /** What came over the line for it. */
+  /** Bytes transferred for this point. */
   bytes: aNumber,
-  /** The guest can go on from it. Only couriers say it: vaults leave it out, as earlier sources know no such field. */
+  /** The guest can resume from it. Only couriers set it: vaults omit it because older sources do not know the field. */
   hasMemory: optional(aBoolean),
-  /** The point is not merged before this time (ISO 8601). Absent if the schedule does not keep the point. */
+  /** The point is not merged before this time (ISO 8601). Absent if the schedule does not retain the point. */
   lockedUntil: optional(aName),
-  /** How the last test of the point ended. With `isUnknown` it has neither passed nor failed. */
+  /** The result of the point's last test. With `isUnknown` it has neither passed nor failed. */
   test: optional(aPointTest),
 });
 
-/** What a vault tells a source besides the points. */
+/** The capacity forecast and test result that a vault sends to a source with the points. */
 export type VaultOutlook = ParsedBy<typeof anOutlook>;
 export const anOutlook = anObject({
-  /** Whole days until the vault has no room for this site, at the present growth; absent while that is a week or more. */
+  /** Days until this site's space in the vault runs out at the current growth rate; absent if a week or more. */
   fullInDays: optional(aNumber),
-  /** The guest's last test, also if its point has expired since. */
+  /** The guest's last test, even if its point has expired since. */
   lastTest: optional(aPointTest),
 });
 
-/** Why there is no newer point, for conditions and alerts. */
+/** The reason that there is no newer point, for conditions and alerts. */
 export type RecoveryTroubleReason =
-  /** The vault does not answer, or its certificate does not fit. */
+  /** The vault does not respond, or its certificate is invalid. */
   | "VaultUnreachable"
-  /** The line carries less than the guest writes. */
+  /** The guest writes faster than the WAN link can replicate. */
   | "LinkTooSlow"
-  /** The vault takes no more points. */
+  /** The vault accepts no more points. */
   | "VaultFull"
-  /** Another site runs the guest by now. */
+  /** Another site now runs the guest. */
   | "Superseded"
-  /** The vault refused what was sent; the message says why. */
+  /** The vault refused the data; the message has the reason. */
   | "Refused"
   /** A disk of this side could not be read. */
   | "DiskReadFailed";
 
-/** Another site runs the guest by now: who started it there, why, and when (ISO 8601). */
+/** Record that another site now runs the guest: who started it there, why, and when (ISO 8601). */
 export type Supersession = ParsedFields<typeof supersessionFields>;
 export const supersessionFields = {
   generation: aNumber,
   by: aText,
   reason: aSentence,
   at: aName,
-  /** The move was planned: the guest stands still here whatever the policy says, and nothing is lost. */
+  /** A planned move: the guest is paused here regardless of the policy, and no data is lost. */
   isPlanned: optional(aBoolean),
 };
 
-/** Where a guest is, if it is not to run here, as its vault tells it. */
+/** The location of a guest that must not run here, as reported by its vault. */
 export type Whereabouts = ParsedBy<typeof anOtherSite>;
 export const anOtherSite = anObject({
   ...supersessionFields,
-  /** The guest has ended there, and goes on here once the disks hold this point; absent while nobody wants it back. */
+  /** Set during a failback: the guest has stopped there, and continues here once the disks match this point. */
   returnPoint: optional(anObject({ number: aNumber, id: aName })),
 });
 
-/** What a courier knows now. Complete every time: the newest report replaces the one before. */
+/** A courier's full status. Each report replaces the previous one. `trouble` is the current error. */
 export type CourierReport = VaultOutlook & {
-  /** `comparing`: nobody knew what the vault lacks, so both sides' hashes are compared. */
+  /** `comparing`: the changed blocks are unknown, so hashes are compared with the vault. `standsStill`: stalled. */
   readonly state: "connecting" | "comparing" | "copying" | "current" | "standsStill";
-  /** The newest ones, the youngest first, as the vault said last; 64 at most. */
+  /** The latest points as last listed by the vault, newest first; at most 64. */
   readonly points: readonly PointSummary[];
-  /** The time since the instant that the newest whole point shows; null while there is none. */
+  /** Age of the latest complete point; null if there is none. */
   readonly ageSeconds: number | null;
-  /** What the vault lacks, as far as anybody knows. */
+  /** Bytes known to be missing from the vault. */
   readonly backlogBytes: number;
-  /** The bytes sent over the line since the courier started. */
+  /** Bytes sent since the courier started. */
   readonly sentBytes: number;
-  /** What the line would have to carry for the objective to be met; absent while it is met. */
+  /** The bandwidth needed to meet the RPO; absent while it is met. */
   readonly neededMiBPerSecond?: number | undefined;
-  /** Why the last point that was to show frozen file systems does not; absent when it does. */
+  /** The error of the last file system freeze; absent if it succeeded. */
   readonly notFrozen?: { readonly at: string; readonly message: string } | undefined;
-  /** Why the last point is not of one instant with those of the guest's group; absent when it is. */
+  /** The error of the last group cut; absent if it succeeded. */
   readonly notTogether?: { readonly at: string; readonly message: string } | undefined;
   /** The scheduled comparison of this host's disks with the vault: when its last pass ended, and all that it has found. */
   readonly comparison?: { readonly completedAtMs: number | null; readonly mismatchedBytes: number } | undefined;
-  /** How far the vault's clock is ahead of this host's clock. */
+  /** The vault's clock minus this host's clock. */
   readonly clockSkewMs: number | null;
   readonly trouble?: { readonly reason: RecoveryTroubleReason; readonly message: string } | undefined;
 };
 
 /**
- * Between an agent and a courier, over Node's IPC channel: `configure` comes first, and again when the order changes. A courier ends
- * with its channel. It reports at every change that people would want to know, and at least every 5 s.
+ * Courier configuration, sent over Node's IPC channel: `configure` comes first, and again when `order`, the spec,
+ * changes. A courier exits when its channel closes. It reports every user-visible change, and at least every 5 s.
  */
 export type CourierConfig = {
   readonly order: RecoveryOrder;
   readonly node: string;
-  /** Where the engine listens for its courier; see source-port.ts. */
+  /** The engine's socket for its courier; see source-port.ts. */
   readonly sourceSocket: string;
-  /** Why the VM is stopped here. Only a vault that knows of it can release the VM. */
+  /** The reason that the VM is stopped here. Only a vault that knows of it can release the VM. */
   readonly superseded?: Supersession | undefined;
   /** The duration of one pass of the scheduled comparison, if it is not the default. */
   readonly comparisonPeriodMs?: number | undefined;
-  /** Instead of sending points this courier brings the guest's disks to one, while nothing else has them open. */
+  /** Failback: instead of sending points, the courier restores the disks to one, while nothing else has them open. */
   readonly returning?: ReturnOrder | undefined;
 };
 export type ReturnOrder = {
@@ -219,18 +222,18 @@ export type ReturnOrder = {
 };
 export type ToCourier =
   | { readonly tag: "configure"; readonly config: CourierConfig }
-  /** What the courier may send now, of what all couriers of the node together may; null: as much as the line carries. */
+  /** The courier's share of the node's bandwidth limit; null: unlimited. */
   | { readonly tag: "share"; readonly bytesPerSecond: number | null }
-  /** Asks for a recovery point now, because another guest of the group gets one. */
+  /** Requests a recovery point now, because another guest of the group gets one. */
   | { readonly tag: "cutWithGroup" };
 export type FromCourier =
-  /** `isSending` says that the courier would use a share of the line now. */
+  /** `isSending`: the courier currently needs a bandwidth share. */
   | { readonly tag: "report"; readonly report: CourierReport; readonly isSending: boolean }
   | ({ readonly tag: "superseded" } & Supersession)
-  /** The disks hold the point that they were to be brought to, and the vault knows it: the guest may run here. */
+  /** The failback is complete and the vault has recorded it: the guest may run here. */
   | { readonly tag: "returned" };
 
-/** A test of a point that a cluster has made. Times are ISO 8601. */
+/** A recovery test run by a cluster. Times are ISO 8601. */
 export type ClusterTest = ParsedFields<typeof clusterTestFields>;
 export const clusterTestFields = {
   point: aNumber,
@@ -239,16 +242,16 @@ export const clusterTestFields = {
   result: aWord("Passed", "Failed", "Unknown"),
   message: aSentence,
   durationSeconds: aNumber,
-  /** The object that asked for the test. */
+  /** The object that requested the test. */
   by: aName,
 };
 
 export type ReturnWanted = { readonly tag: "returnWanted" } & ParsedFields<typeof returnRequestFields>;
 export const returnRequestFields = {
   guest: aName,
-  /** What `started` has said when the cluster got the guest. */
+  /** The generation from `started`, when the cluster took over the guest. */
   generation: aNumber,
-  /** The name in the certificate of the cluster's couriers, and the uid in their hello, which is another one for each return. */
+  /** The name in the certificate of the cluster's couriers, and the uid in their hello, which is unique per failback. */
   site: aName,
   uid: aName,
   by: aName,
@@ -256,13 +259,13 @@ export const returnRequestFields = {
   disks: aList(anObject({ id: aName, sentAs: aName })),
 };
 
-/** recovery/vault/guests/cluster-returns.ts says what the phases are. */
+/** Failback progress; see recovery/vault/guests/cluster-returns.ts for the phases. */
 export type ReturnProgress = ParsedFields<typeof returnProgressFields>;
 export const returnProgressFields = {
   phase: aWord("Sending", "Copying", "Stopping", "Finishing", "Returned", "CalledOff", "Overtaken"),
-  /** What has crossed the line to the guest's site. */
+  /** Bytes transferred to the guest's source site. */
   readBytes: aNumber,
-  /** What keeps the return from going on, with the remedy. */
+  /** The blocker of the failback, with its fix. */
   obstacle: optional(aSentence),
 };
 
@@ -279,6 +282,6 @@ export const aStoredGuest = anObject({
   disks: someDisks,
   generation: aNumber,
   points: aList(aPoint, FULL_LIST_POINTS_MAX),
-  /** Where earlier points have other disks or another machine; the youngest first. Only for a guest that was asked for by name. */
+  /** The hardware of earlier points where it differs, newest first. Only for a guest that was requested by name. */
   earlier: optional(aList(aPointHardware, FULL_LIST_POINTS_MAX)),
 });

@@ -1,48 +1,49 @@
 /**
- * What the engine of a guest and its courier say to one another: which blocks make the next recovery point, and where to read them.
+ * Protocol between a guest's engine and its courier: the blocks of the next recovery point, and where to read them.
  *
- * One rule makes every point: copy what is marked, log what is written meanwhile; the point is where the log is cut. The engine
- * marks granules of 64 KiB that the vault lacks and that no log holds, and logs every write of the guest. A cut ends a
- * piece:
+ * Every point is built the same way: copy the marked blocks, log concurrent writes, and cut the log. The engine logs
+ * every guest write, and marks the 64 KiB granules that are neither in the vault nor in a log. A cut ends a segment
+ * (`piece` on the wire):
  *
- *   courier -> begin       what the vault has: the id of its newest point, or none
- *   engine  -> begun       the disks; `isKnown`: all that was written since that point is marked or logged
- *   courier -> cut         the engine ends the piece at the next instant at which its disks are consistent with one another
- *   engine  -> cut         the piece: its log, and what has to be copied from the disks from now on
- *   courier -> offered     the id that the piece is about to get, so that it is known even if the vault's confirmation is lost
- *   courier -> kept        the vault has a whole point at the end of that piece, and the engine forgets all of it
+ *   courier -> begin       the id of the vault's latest point, if any
+ *   engine  -> begun       the disks; `isKnown`: every write since that point is marked or logged
+ *   courier -> cut         the engine ends the segment at the next instant at which its disks are mutually consistent
+ *   engine  -> cut         the segment: its log, and the granules that must now be copied from the disks
+ *   courier -> offered     the segment's future point id, so that it is known even if the vault's confirmation is lost
+ *   courier -> kept        the vault has committed a point at the end of that segment, and the engine discards it
  *
- * A cut may want the guest's file systems frozen (freeze.ts). Then the piece ends once they are, or when it is clear that they will
- * not be, and says which.
+ * A cut may request a file system freeze (freeze.ts). The segment then ends once the freeze has succeeded or failed,
+ * and reports the result.
  *
- * A piece whose predecessor left nothing to copy ends with a whole point: the vault has everything but this log. After one that did,
- * the courier copies the marked granules, which may change under its hands, and cuts again: whatever changed is in the next log.
+ * If its predecessor left nothing to copy, a segment ends with a complete point: the vault has everything but this log.
+ * Otherwise the courier copies the marked granules, which may change concurrently, and cuts again: any change is in the
+ * next log.
  *
  * A long copy would overflow that log, so the courier also cuts during the copy, sends the log, and frees it with `logSent`.
  *
- * The files of a piece are there until it is kept, or the third one after it is cut.
+ * A segment's files exist until it is committed, or until the third segment after it is cut.
  *
  * Between points the courier compares a slice of the disks with the vault:
  *
  *   courier -> differing   granules whose hashes differ; with `repair` the mismatched ones are marked
- *   engine  -> mismatched  those of them that no write since the newest point explains
+ *   engine  -> mismatched  those of them that no write since the latest point explains
  *
- * When the connection ends, everything that was in pieces that nobody kept is marked again. Where `isKnown` is false the courier
- * compares hashes with the vault after the first cut, and copies what differs.
+ * When the connection closes, everything in uncommitted segments is marked again. If `isKnown` is false, the courier
+ * compares hashes with the vault after the first cut, and copies the differences.
  *
- * The memory of a guest whose QEMU waits here belongs to a point like its disks, and is copied beside them:
+ * On a standby, a point can include the guest's memory, which is copied alongside the disks:
  *
- *   courier -> cut {memorySince}   the piece is to have the memory of its end; the vault has that of the point `memorySince`
- *   engine  -> cut {piece.memory}  which pages have changed since, and the QEMU to read them out of, by and by
- *   courier -> memoryRead          all of them are read; meanwhile the engine has logged what they held before they changed
- *   engine  -> memoryLog           that log: what stands in it wins. Without one there was no room for it, and the next image begins
- *                                  with fewer pages, for those that were read are at the vault
- *   courier -> memoryKept          the vault has the memory of that point; or it has lost what it was given since the last one
+ *   courier -> cut {memorySince}   include the memory at the segment's end; the vault has that of point `memorySince`
+ *   engine  -> cut {piece.memory}  the pages changed since then, and the QEMU to read them from in the background
+ *   courier -> memoryRead          all are read; meanwhile the engine has logged the old content of pages that changed
+ *   engine  -> memoryLog           that log, which overrides the pages read. Null if it ran out of space; the next image
+ *                                  then starts with fewer pages, because those that were read are in the vault
+ *   courier -> memoryKept          the vault has committed that point's memory, or lost all it received since the last one
  *
- * A log of memory is a row of records: u32 runCount, [u32 firstPage, u32 pageCount] a run, the pages.
+ * A memory log is a sequence of records: u32 runCount, [u32 firstPage, u32 pageCount] per run, the pages.
  *
- * Lines of JSON over a unix socket ({@link SOURCE_SOCKET}) in the guest's run directory, which only root enters. One courier at a
- * time: a new connection ends the one before.
+ * Transport: JSON lines over a unix socket ({@link SOURCE_SOCKET}) in the guest's run directory, which only root can
+ * access. A new connection closes the previous one.
  */
 
 /** The name of the socket in the guest's run directory. */
@@ -56,12 +57,12 @@ export type LoggedDisk = {
   readonly path: string;
 };
 
-/** Granules in a file: bit i of byte j is granule 8 j + i. The disks stand in their order, each from a new byte on. */
+/** A bitmap file: bit i of byte j is granule 8 j + i. The disks follow in order, each starting at a byte boundary. */
 export type MarksFile = { readonly path: string; readonly granuleCounts: readonly number[] };
 
 export type SourceFile = { readonly path: string; readonly bytes: number };
 
-/** The memory of a guest at the end of an epoch, as the QEMU that waits for it has it. */
+/** A guest's memory at the end of an epoch, in the standby's QEMU. */
 export type SourceMemory = {
   /** The pid and the start time together identify that QEMU, even if its pid is used again. */
   readonly pid: number;
@@ -70,20 +71,20 @@ export type SourceMemory = {
   readonly ramBlocks: readonly { readonly name: string; readonly bytes: number; readonly address: number }[];
   readonly qemuVersion: string;
   readonly machineType: string;
-  /** What devices call their drives; `disk` is null for one that is not in the points. */
+  /** The drive names that devices use; `disk` is null for a drive that is not in the points. */
   readonly drives: readonly { readonly name: string; readonly disk: string | null; readonly bytes: number }[];
-  /** False: nobody knows which pages the vault lacks, and all are marked. */
+  /** False: the changed pages are unknown, so all are marked. */
   readonly isKnown: boolean;
   /** A bit for each page of 4 KiB. */
   readonly marks: MarksFile;
   /** The device state as QEMU has saved it. */
   readonly deviceState: SourceFile;
-  /** When the guest was so, by this host's clock; milliseconds since 1970. */
+  /** The capture time by this host's clock; milliseconds since 1970. */
   readonly takenAtMs: number;
 };
 
 export type SourcePiece = {
-  /** Counts up by one from 1. */
+  /** Sequence number, starting at 1. */
   readonly number: number;
   /** The instant at which it ends, by this host's clock; milliseconds since 1970. */
   readonly atMs: number;
@@ -91,51 +92,45 @@ export type SourcePiece = {
   readonly epoch: number;
   /** diskWrite and diskZero frames (replication/core/frames.ts) in the order of the guest's writes; `bytes` is the file's length. */
   readonly log: SourceFile | null;
-  /** What has to be copied from the disks; null: nothing, and the point is whole. */
+  /** The granules to copy from the disks; null: none, so the point is complete. */
   readonly marks: MarksFile | null;
-  /** Present only if the memory was asked for and is available. */
+  /** Present only if the memory was requested and is available. */
   readonly memory?: SourceMemory | undefined;
-  /** Absent where nobody wanted the guest frozen for it. */
+  /** Absent unless a freeze was requested. */
   readonly freeze?: FreezeResult | undefined;
-  /** Absent unless the piece was to be cut together with the pieces of other guests. */
+  /** Absent unless a group cut was requested. */
   readonly together?: TogetherResult | undefined;
-  /** The guest stands still since then, and goes on nowhere here: the time of the move that it stands still for. */
+  /** Set on the final segment of a planned move, after which the guest stays paused here: the move's timestamp. */
   readonly lastOf?: string | undefined;
 };
 
-/** How many guests of a group were cut at one instant; null, with the reason, if the guest was cut by itself. */
+/** The number of guests that were cut simultaneously; null, with a reason, if the guest was cut alone. */
 export type TogetherResult = { readonly groupSize: number | null; readonly why: string };
 
-/** Whether the guest's file systems were frozen at a cut, and if not, why. */
+/** The result of the file system freeze for a cut, with the reason if it failed. */
 export type FreezeResult = { readonly isFrozen: boolean; readonly why: string };
 
 export type CutWish = {
-  /**
-   * The guest's file systems are to be frozen for the cut, if that succeeds within this time. If absent, they are left
-   * as they are.
-   */
+  /** Requests a file system freeze for the cut, with this timeout. */
   readonly frozenWithinMs?: number | undefined;
-  /**
-   * The guest is to be cut at one instant with the other guests of its group, if they are ready within this time
-   * (group-cut.ts).
-   */
+  /** Requests a group cut (group-cut.ts), with this timeout for the other guests to become ready. */
   readonly togetherWithinMs?: number | undefined;
 };
 
 /**
- * What an engine leaves of that in the guest's run directory, for the next one: beside this head a file with marks, laid out as a
- * {@link MarksFile}. A write is marked there before it is applied.
+ * Header of the changed-block state that an engine saves in the run directory for its successor. The bitmap is a
+ * separate {@link MarksFile}. A write is marked there before it is applied.
  */
 export type ChangedBlocksHeader = {
   readonly version: typeof LACK_VERSION;
   readonly disks: readonly { readonly id: string; readonly bytes: number }[];
   /** Everything that was written since any of these points is marked. */
   readonly points: readonly string[];
-  /** The QEMU whose guest writes to the disks, also while no engine looks on; null: only engines write to them. */
+  /** The QEMU whose guest writes to the disks, even while no engine is attached; null: only engines write to them. */
   readonly writer: string | null;
   /** The standby's QEMU that has the disks open. Earlier releases omit the field. */
   readonly standby?: string | null | undefined;
-  /** Set while no QEMU has the disks, so that any other program may modify them. */
+  /** Set while no QEMU has the disks, so that any other process may modify them. */
   readonly stamps?: DiskStamps | undefined;
   readonly isShutDown?: boolean | undefined;
 };
@@ -154,13 +149,13 @@ export type FinalPoint = {
   readonly term: number;
   readonly disks: readonly LoggedDisk[];
   readonly stamps: DiskStamps;
-  /** All that was written since any of `points`, in the format of a piece's log; null if it could not be saved. */
+  /** All that was written since any of `points`, in the format of a segment's log; null if it could not be saved. */
   readonly log: SourceFile | null;
   readonly points: readonly string[];
 };
 export const FINAL_POINT_FILE = "recovery-final.json";
 
-/** The most granules in one `differing`, which has to fit a line. */
+/** Maximum granules in one `differing` message, which must fit on one line. */
 export const COMPARED_GRANULES_MAX = 256;
 
 export type ToSource =
@@ -171,7 +166,7 @@ export type ToSource =
   | ({ readonly tag: "cut"; readonly memorySince?: string | null | undefined } & CutWish)
   | { readonly tag: "memoryRead" }
   | { readonly tag: "memoryKept"; readonly point: string | null }
-  /** `point` is the id that the vault knows it by from now on. */
+  /** `point` is the segment's id in the vault from now on. */
   | { readonly tag: "kept"; readonly piece: number; readonly point: string };
 
 export type FromSource =
@@ -179,21 +174,21 @@ export type FromSource =
       readonly tag: "begun";
       readonly isKnown: boolean;
       readonly disks: readonly LoggedDisk[];
-      /** The term of the quorum's record: a vault listens to the courier with the highest term. */
+      /** The term of the quorum's record: a vault accepts the courier with the highest term. */
       readonly term: number;
     }
   | { readonly tag: "cut"; readonly piece: SourcePiece }
   | { readonly tag: "memoryLog"; readonly log: SourceFile | null }
   | { readonly tag: "mismatched"; readonly granules: readonly number[] }
-  /** Every second: what would be in the next piece by now. */
+  /** Sent every second: the current size of the next segment. */
   | {
       readonly tag: "backlog";
       readonly logBytes: number;
       readonly markedBytes: number;
       /** The log has to be cut and sent now, or it may overflow. */
       readonly isLogFilling?: boolean | undefined;
-      /** The size of the guest's memory; absent while pieces carry no memory. */
+      /** The size of the guest's memory; absent while segments carry no memory. */
       readonly memoryBytes?: number | undefined;
     }
-  /** The other side sends the points from now on, or nobody does; the engine ends the connection. */
+  /** This side no longer sends the points; the engine closes the connection. */
   | { readonly tag: "over"; readonly why: string };

@@ -1,18 +1,16 @@
 /**
- * A node's way to the quorum: a warm, authenticated connection to every endpoint, so that a question costs one round
- * trip and one write to the store's disk, and no handshake when it matters.
+ * Quorum client. It keeps an authenticated connection to every endpoint, so that a request costs one round trip and one
+ * disk write, and no handshake.
  *
- * What an outcome means, and this is what the split-brain rule rests on:
- * - `granted`, `refused`: the quorum's word.
- * - `unreachable`: the request was certainly not carried out and never will be.
- * - `unknown`: it may have been carried out, or still may be; read, or ask again with the same requestId.
+ * Split-brain protection depends on the meaning of the outcomes:
+ * - `granted`, `refused`: the quorum's decision.
+ * - `unreachable`: the request was definitely not applied and never will be.
+ * - `unknown`: it may have been applied, or still may be; read the record, or retry with the same requestId.
  *
- * Endpoints are several replicas of one quorum on one store, in order of preference. The first healthy one is asked; when
- * it has not answered after `hedgeMs`, or its answer got lost, the next one is asked the same: when a host dies, the
- * replica on it dies too, and a takeover must not wait for the discovery of that. One that owes an answer for longer than
- * that is not asked first. The requestId makes it harmless that
- * two replicas carry out one request: the second finds it done. A request whose answers were all lost is repeated
- * until the time is up.
+ * The endpoints are replicas of one quorum on one store, in order of preference. A request goes to the first healthy
+ * one, and is hedged to the next after `hedgeMs` or a lost response: a replica dies with its host, and a takeover must
+ * not wait until that is detected. An endpoint with an overdue response loses its priority. The requestId makes
+ * requests idempotent across replicas. If all responses are lost, the request is retried until the deadline.
  */
 import type { QuorumDecision, QuorumRecord, QuorumRequest } from "../../core/quorum-record.ts";
 import { QuorumFailure, QuorumLink, type QuorumTiming } from "./quorum-link.ts";
@@ -46,10 +44,10 @@ export const QUORUM_TIMING: QuorumTiming = {
   healthEveryMs: 2_000,
 };
 
-/** How the last round of a call has ended; `failure` says why, if there is no answer. */
+/** The result of a call's last round; `failure` is the cause if there is no response. */
 type LastRound = RoundEnd & { readonly failure: QuorumFailure };
 
-/** How long a question waits for a connection where every endpoint is known to be down. */
+/** The time that a request waits for a connection if every endpoint is known to be down. */
 const WAIT_FOR_LINK_MS = 300;
 const RETRY_PAUSE_MS = 30;
 export class QuorumConnection {
@@ -67,8 +65,8 @@ export class QuorumConnection {
   }
 
   /**
-   * Other endpoints of the same quorum from now on. Connections to those that stay are kept, in the new order; questions that
-   * are under way at one that goes end as those of a lost connection: they are asked elsewhere.
+   * Replaces the endpoints of the same quorum. Connections to remaining ones are reused, in the new order. Requests in
+   * flight to a removed one are retried elsewhere, as after a lost connection.
    */
   setEndpoints(endpoints: readonly Endpoint[]): void {
     if (this.#isClosed) {
@@ -84,17 +82,17 @@ export class QuorumConnection {
     this.#afterChange();
   }
 
-  /** Whether there is a warm connection to a quorum whose store answers. */
+  /** True if there is an open connection to a quorum whose store responds. */
   get reachable(): boolean {
     return this.#reachable;
   }
 
-  /** Why the quorum is not reachable, as a sentence for people. */
+  /** The human-readable reason that the quorum is unreachable. */
   get problem(): string | undefined {
     return this.#reachable ? undefined : this.#unreachable().message;
   }
 
-  /** How long the quickest replica takes to answer; undefined while none is healthy. */
+  /** Response time of the fastest replica; undefined while none is healthy. */
   get latencyMs(): number | undefined {
     const known = this.#links.flatMap(({ latencyMs }) => (latencyMs === undefined ? [] : [latencyMs]));
     return known.length === 0 ? undefined : Math.min(...known);
@@ -124,7 +122,7 @@ export class QuorumConnection {
     }
   }
 
-  /** Questions under way end as unknown or unreachable. */
+  /** Requests in flight end as unknown or unreachable. */
   close(): void {
     this.#isClosed = true;
     for (const link of this.#links) {
@@ -169,7 +167,7 @@ export class QuorumConnection {
     return await round.run();
   }
 
-  /** Waits until a link is up or the deadline is over; only a little while if all links are known to be down. */
+  /** Waits until a link is up or the deadline passes, but only briefly if all links are known to be down. */
   async #waitForLink(deadlineMs: number): Promise<void> {
     const startedMs = performance.now();
     while (!this.#isClosed && !this.#links.some((link) => link.isUp)) {
@@ -188,7 +186,7 @@ export class QuorumConnection {
     return this.#links.filter((link) => link.isUp).sort((one, other) => rank(one) - rank(other));
   }
 
-  /** Resolves when a link changes, or after the time. */
+  /** Resolves when a link changes, or after the timeout. */
   #changed(timeoutMs: number): Promise<void> {
     return new Promise((resolve) => {
       const timer = setTimeout(resolve, timeoutMs);
@@ -216,7 +214,7 @@ export class QuorumConnection {
     const causes = this.#links.flatMap((link) => (link.failure === undefined ? [] : [link.failure.message]));
     return new QuorumFailure(
       { code: "QuorumUnreachable", endpoints },
-      `no quorum answers at ${endpoints.join(", ")}; ${causes.join("; ")}`,
+      `no quorum responds at ${endpoints.join(", ")}; ${causes.join("; ")}`,
     );
   }
 

@@ -1,9 +1,9 @@
 /**
- * The warm connection to one quorum endpoint: dialled until closed, asked for its health every few seconds.
+ * Persistent connection to one quorum endpoint, with reconnection and periodic health checks.
  *
- * It is up only after a first answer. In TLS 1.3 a client is connected before the server has judged its certificate, and a
- * request sent into that gap would end as "may have been carried out" where it certainly was not. An answer that
- * does not come in time ends the connection: it is dead, or as good as dead.
+ * It is up only after a first response. In TLS 1.3 a client is connected before the server has verified its
+ * certificate, and a request sent in that window would end as unknown although it was definitely not applied. A
+ * response timeout closes the connection.
  */
 import { Failure } from "../../../lib/failure.ts";
 import { startLateTimer } from "../../../platform/telemetry/late-timer.ts";
@@ -31,19 +31,19 @@ export type QuorumFailureDetail =
 export class QuorumFailure extends Failure<QuorumFailureDetail> {}
 
 export type QuorumTiming = {
-  /** The time limit of a question over all endpoints. */
+  /** Timeout of a request across all endpoints. */
   readonly askTimeoutMs: number;
-  /** The time limit of one answer over one connection. After it the connection counts as dead. */
+  /** Timeout of one response on one connection, after which the connection is considered dead. */
   readonly answerTimeoutMs: number;
   readonly connectTimeoutMs: number;
-  /** After this time without an answer the next endpoint is asked as well. */
+  /** After this time without a response, the request is also sent to the next endpoint. */
   readonly hedgeMs: number;
   readonly healthEveryMs: number;
 };
 
 export type QuorumReply =
   | { readonly tag: "answered"; readonly answer: QuorumAnswer }
-  /** The question was sent, and then the connection ended or the time was up. */
+  /** The request was sent, and then the connection closed or timed out. */
   | { readonly tag: "lost" }
   | { readonly tag: "notSent" };
 
@@ -51,7 +51,7 @@ export type QuorumLinkOptions = {
   readonly endpoint: Endpoint;
   readonly credentials: TlsCredentials;
   readonly timing: QuorumTiming;
-  /** Is called when `isUp`, `isHealthy` or `failure` has changed. */
+  /** Called when `isUp`, `isHealthy` or `failure` has changed. */
   readonly onChanged: () => void;
 };
 
@@ -83,30 +83,28 @@ export class QuorumLink {
     return this.#options.endpoint;
   }
 
-  /** Questions can be sent. */
+  /** True if requests can be sent. */
   get isUp(): boolean {
     return this.#isUp;
   }
 
-  /** Whether the link is up and the store behind it answers. */
+  /** True if the link is up and its store responds. */
   get isHealthy(): boolean {
     return this.#isHealthy;
   }
 
-  /**
-   * Whether a question has waited longer than an answer should take, so that another endpoint should be asked first.
-   */
+  /** True if a response is overdue, so that another endpoint should be tried first. */
   get isLate(): boolean {
     const [oldest] = this.#calls.values();
     return oldest !== undefined && performance.now() - oldest.atMs >= this.#options.timing.hedgeMs;
   }
 
-  /** Why the link is not healthy, once that is known. */
+  /** The reason that the link is unhealthy, once known. */
   get failure(): QuorumFailure | NetFailure | undefined {
     return this.#failure;
   }
 
-  /** How long the last health check took, including the store. */
+  /** Duration of the last health check, including the store. */
   get latencyMs(): number | undefined {
     return this.#isHealthy ? this.#latencyMs : undefined;
   }
@@ -115,7 +113,7 @@ export class QuorumLink {
     return this.#isUp ? this.#exchange(call, timeoutMs) : Promise.resolve({ tag: "notSent" });
   }
 
-  /** Ends what is under way as lost. */
+  /** Calls in flight end as lost. */
   close(): void {
     clearInterval(this.#health);
     this.#stop.abort();
@@ -187,7 +185,7 @@ export class QuorumLink {
     await ended;
   }
 
-  /** Checks the health of the endpoint. The first answer sets the link up. */
+  /** Checks the endpoint's health. The first response marks the link as up. */
   async #askHealth(): Promise<void> {
     const connection = this.#connection;
     const askedMs = performance.now();
@@ -232,14 +230,14 @@ export class QuorumLink {
 function silent({ host, port }: Endpoint, afterMs: number): NetFailure {
   return new NetFailure(
     { code: "ConnectTimedOut", host, port, afterMs },
-    `the quorum at ${host} port ${port} has not answered for ${afterMs} ms: check whether it is overloaded or its host is gone`,
+    `the quorum at ${host} port ${port} has not responded for ${afterMs} ms: check whether it is overloaded or its host is down`,
   );
 }
 
 function notHealthy(answer: QuorumAnswer): QuorumFailure {
   if (answer.tag === "notDone") {
-    return new QuorumFailure({ code: answer.code }, `the quorum refuses to serve us: ${answer.why}`);
+    return new QuorumFailure({ code: answer.code }, `the quorum refuses this client: ${answer.why}`);
   }
-  const says = "the quorum answers but its store does not: check its etcd, or its disk";
+  const says = "the quorum responds but its store does not: check its etcd or its disk";
   return new QuorumFailure({ code: "StoreUnavailable" }, says);
 }

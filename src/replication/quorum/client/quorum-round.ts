@@ -1,6 +1,6 @@
 /**
- * One question put to the endpoints of the quorum in turn: the next one is asked as soon as those before have failed, or
- * have not answered for a while. Ends with the first answer that no other endpoint would contradict, or when all have failed.
+ * One hedged request to the quorum's endpoints: the next is tried as soon as the previous ones have failed or are slow.
+ * It ends with the first definite response, or when all have failed.
  */
 import { QuorumFailure, type QuorumLink, type QuorumReply } from "./quorum-link.ts";
 import { firstWithin } from "../../../platform/telemetry/sleep.ts";
@@ -10,9 +10,9 @@ type DefiniteAnswer = Exclude<QuorumAnswer, { readonly tag: "notDone" | "unknown
 
 export type RoundEnd = {
   readonly answer: DefiniteAnswer | undefined;
-  /** An endpoint has received the question, and its answer is missing. */
+  /** An endpoint has received the request, and its response is missing. */
   readonly mayBeDone: boolean;
-  /** There is an answer, or a refusal to answer that every endpoint would repeat. */
+  /** There is a response, or a rejection that every endpoint would repeat. */
   readonly isFinal: boolean;
   /** The failure that the last endpoint reported, if it reported one. */
   readonly failure: QuorumFailure | undefined;
@@ -68,7 +68,7 @@ export class QuorumRound {
     }
   }
 
-  /** Undefined when it is time to ask the next endpoint as well. */
+  /** Undefined when it is time to try the next endpoint as well. */
   async #nextArrival(): Promise<Arrival | undefined> {
     if (this.#unasked.length === 0) {
       return await Promise.race(this.#pending);
@@ -86,11 +86,14 @@ function judge(reply: QuorumReply, before: RoundEnd): RoundEnd {
   }
   const { answer } = reply;
   if (answer.tag === "unknown") {
-    const failure = new QuorumFailure({ code: "StoreUnavailable" }, `the quorum does not know: ${answer.why}`);
+    const failure = new QuorumFailure(
+      { code: "StoreUnavailable" },
+      `the outcome of the quorum request is unknown: ${answer.why}`,
+    );
     return { ...before, mayBeDone: true, failure };
   }
   if (answer.tag === "notDone") {
-    const failure = new QuorumFailure({ code: answer.code }, `the quorum did not carry it out: ${answer.why}`);
+    const failure = new QuorumFailure({ code: answer.code }, `the quorum did not apply the request: ${answer.why}`);
     return { ...before, isFinal: !OF_ONE_REPLICA.has(answer.code), failure };
   }
   return { ...before, answer, isFinal: true };

@@ -1,4 +1,4 @@
-/** The way to two quorums, over stores that are slow, silent, lossy and asked twice: what it says has to be what one quorum would. */
+/** The client for two quorums must behave like a single quorum despite delays, outages, losses and duplicates. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
@@ -36,7 +36,7 @@ class Store {
 
 type Weather = { readonly random: Random; readonly badness: number };
 
-/** A node's connection to it: what QuorumConnection promises, as badly as it may keep it. */
+/** A node's connection to it, with the worst behaviour that QuorumConnection's contract allows. */
 class Way implements SeatConnection {
   isCut = false;
   readonly latencyMs = 1;
@@ -70,7 +70,7 @@ class Way implements SeatConnection {
       return silent;
     }
     if (this.#is(0.1)) {
-      // It arrives when nobody waits for it any more.
+      // The request arrives after the caller has timed out.
       void this.#pass(20).then(() => this.#store.isUp && this.#store.carryOut(request));
       return { tag: "unknown", why: "lost" };
     }
@@ -135,7 +135,7 @@ async function begin(): Promise<{ readonly place: Place; readonly a: Node; reado
 }
 
 describe("two quorums", () => {
-  test("the record begins at the preferred one, and nowhere else", async () => {
+  test("the record is created only at the preferred one", async () => {
     const { place, a } = await begin();
     expect(place.stores.preferred.record).toMatchObject({ version: 2, owner: "a", peerState: "InSync" });
     expect(isLive(place.stores.alternate.record)).toBe(false);
@@ -152,7 +152,7 @@ describe("two quorums", () => {
     expect(without.stores.alternate.record).toBeUndefined();
   });
 
-  test("moved, it is the same record, and who asks the old one is told the new version", async () => {
+  test("a move preserves the record, and a request to the old quorum returns the new version", async () => {
     const { place, a, b } = await begin();
     expect(await a.seats.move(GUEST, "alternate")).toBeUndefined();
     expect(place.stores.preferred.record).toMatchObject({ version: 3, movedTo: "alternate" });
@@ -175,7 +175,7 @@ describe("two quorums", () => {
     expect(await a.seats.read(GUEST)).toMatchObject({ tag: "read", record: { owner: "b", version: 7 } });
   });
 
-  test("a site that does not see the one in force any more goes on with the one it was moved to", async () => {
+  test("a site that cannot reach the previously active one continues with the new one", async () => {
     const { place, a, b } = await begin();
     b.ways.preferred.isCut = true;
     expect(await b.seats.move(GUEST, "alternate")).toBe("silent");
@@ -184,7 +184,7 @@ describe("two quorums", () => {
     expect(await b.seats.ask(place.request("b", 4, { tag: "takeOver" }))).toMatchObject({ tag: "granted" });
   });
 
-  test("without the one in force nothing is decided, and it is not moved", async () => {
+  test("without the active one, nothing is decided or moved", async () => {
     const { place, a, b } = await begin();
     place.stores.preferred.isUp = false;
     expect(await b.seats.ask(place.request("b", 2, { tag: "takeOver" }))).toMatchObject({ tag: "unreachable" });
@@ -192,14 +192,14 @@ describe("two quorums", () => {
     expect(isLive(place.stores.alternate.record)).toBe(false);
   });
 
-  test("nothing is moved to where nobody answers", async () => {
+  test("the record is not moved to an unreachable quorum", async () => {
     const { place, a } = await begin();
     place.stores.alternate.isUp = false;
     expect(await a.seats.move(GUEST, "alternate")).toEqual(textWith());
     expect(place.stores.preferred.record?.movedTo).toBeUndefined();
   });
 
-  test("half a move is finished by whoever comes next", async () => {
+  test("the next reader finishes an incomplete move", async () => {
     const { place, a, b } = await begin();
     place.stores.preferred.carryOut(place.request("a", 2, { tag: "moveAway", to: "alternate" }));
     expect(await b.seats.ask(place.request("b", 2, { tag: "takeOver" }))).toMatchObject({
@@ -209,7 +209,7 @@ describe("two quorums", () => {
     expect(await a.seats.read(GUEST)).toMatchObject({ tag: "read", record: { version: 4 } });
   });
 
-  test("after an override the one that comes back is believed by nobody", async () => {
+  test("after an override, a quorum that returns is ignored", async () => {
     const { place, b } = await begin();
     place.stores.preferred.isUp = false;
     const override = { who: "admin", why: "it burnt down", at: "2026-01-31T08:30:00Z" };
@@ -225,7 +225,7 @@ describe("two quorums", () => {
     expect(place.stores.preferred.record).toMatchObject({ movedTo: "alternate" });
   });
 
-  test("nor by the forced owner, in a moment in which only that one answers", async () => {
+  test("the forced owner ignores it even while only that quorum responds", async () => {
     const { place, b } = await begin();
     place.stores.preferred.isUp = false;
     const override = { who: "admin", why: "it burnt down", at: "2026-01-31T08:30:00Z" };
@@ -238,13 +238,13 @@ describe("two quorums", () => {
     expect(await b.seats.ask(request)).toMatchObject({ tag: "granted" });
   });
 
-  test("a request that may still arrive is not called refused because the record could be read", async () => {
+  test("a request that may still arrive is not reported as refused because the record could be read", async () => {
     const { place, b } = await begin();
     b.ways.preferred.ask = async () => silent;
     expect(await b.seats.ask(place.request("b", 2, { tag: "takeOver" }))).toMatchObject({ tag: "unreachable" });
   });
 
-  test("a request that may have been granted before the record was frozen is not called undone", async () => {
+  test("a request that may have been granted before the record was frozen is not reported as unapplied", async () => {
     const { place, b } = await begin();
     const request = place.request("b", 2, { tag: "takeOver" });
     place.stores.preferred.carryOut(request);
@@ -253,7 +253,7 @@ describe("two quorums", () => {
     expect(await b.seats.ask(request)).toMatchObject({ tag: "unknown" });
   });
 
-  test("nor when the forced record is moved back to it", async () => {
+  test("an overridden record is also ignored while the forced record is moved back to its quorum", async () => {
     const { place, b } = await begin();
     place.stores.preferred.isUp = false;
     const override = { who: "admin", why: "it burnt down", at: "2026-01-31T08:30:00Z" };
@@ -266,7 +266,7 @@ describe("two quorums", () => {
   });
 });
 
-describe("the quorum that is not in force", () => {
+describe("the inactive quorum", () => {
   const force = { tag: "force", peer: "c", term: 9, override: { who: "admin", why: "fire", at: "now" } } as const;
 
   /** Moves the record to the alternate quorum, and replaces a and b by c and d there. */
@@ -337,10 +337,10 @@ describe("the quorum that is not in force", () => {
   });
 });
 
-describe("whatever the weather", () => {
+describe("under random faults", () => {
   const runs = Array.from({ length: 400 }, (_, seed) => seed);
 
-  test(`two sides that ask, move, lose answers and begin anew change one record, ${runs.length} times`, async () => {
+  test(`two sides that send requests, move, lose responses and restart change one record, ${runs.length} times`, async () => {
     let granted = 0;
     let moved = 0;
     for (const seed of runs) {
@@ -365,7 +365,7 @@ async function runStorm(seed: number): Promise<{ readonly granted: number; reado
       let { seats, ways } = place.open(node, weather);
       for (let turn = 0; turn < 25; turn += 1) {
         if (random.chance(0.1)) {
-          ({ seats, ways } = place.open(node, weather)); // A new process knows nothing.
+          ({ seats, ways } = place.open(node, weather)); // A new process has no cached state.
         }
         ways.preferred.isCut = random.chance(0.2 * weather.badness);
         ways.alternate.isCut = random.chance(0.2 * weather.badness);
@@ -389,7 +389,7 @@ async function runStorm(seed: number): Promise<{ readonly granted: number; reado
   return count;
 }
 
-/** At most one of the two decides, and the changes of both follow one another as those of one record. */
+/** Checks that at most one quorum is active, and that their changes form the history of a single record. */
 function watch({ stores }: Place, seed: number, count: { granted: number; moved: number }): void {
   let last: QuorumRecord | undefined;
   const check = (record: QuorumRecord, { change, by }: QuorumRequest): void => {

@@ -1,10 +1,10 @@
 /**
- * A guest's way to its quorums: one, or a preferred and an alternate one of which one is in force (quorum-seat.ts). To
- * whoever asks they are one quorum, whose outcomes mean what they mean in quorum-connection.ts.
+ * Client for a guest's quorums: a single one, or a preferred and an alternate of which one is active (quorum-seat.ts).
+ * Callers see one quorum, with the outcomes of quorum-connection.ts.
  *
- * The quorum that was in force last is asked first, and its live record is believed; only where it has none, or does not answer, the
- * other one is read too. The first time both are read, for after a person's override the one that came back still has a record that
- * looks live: whoever sees both believes the later one, and freezes the other.
+ * The last active quorum is tried first, and its live record is trusted. The other is read only if the first has none
+ * or does not respond. Initially both are read, because a quorum that returns after an override still has a record that
+ * looks live: a reader of both trusts the newer one and freezes the other.
  */
 import type { EngineConfig, QuorumSeatFigures } from "../../core/assignment.ts";
 import {
@@ -20,7 +20,7 @@ import { QuorumFailure } from "./quorum-link.ts";
 import type { TlsCredentials } from "../../../platform/net/tls.ts";
 import { type Endpoint } from "../../../lib/endpoint.ts";
 
-/** What is needed of a {@link QuorumConnection}. */
+/** The required subset of {@link QuorumConnection}. */
 export type SeatConnection = Pick<
   QuorumConnection,
   "ask" | "read" | "reachable" | "problem" | "latencyMs" | "setEndpoints" | "close"
@@ -48,7 +48,7 @@ export class QuorumSeats {
   readonly #options: QuorumSeatsOptions;
   #seat: QuorumSeat = "preferred";
   #isSure = false;
-  /** A record below this version was left behind by an override, however live it looks. */
+  /** A record below this version was superseded by an override, even if it looks live. */
   #versionMin = 0;
 
   constructor(options: QuorumSeatsOptions) {
@@ -75,12 +75,12 @@ export class QuorumSeats {
     return this.#inForce.reachable;
   }
 
-  /** Why the quorum in force is not reachable, as a sentence for people. */
+  /** The human-readable reason that the active quorum is unreachable. */
   get problem(): string | undefined {
     const { problem } = this.#inForce;
     return problem === undefined || this.#options.alternate === undefined
       ? problem
-      : `the ${this.#seat} one: ${problem}`;
+      : `the ${this.#seat} quorum: ${problem}`;
   }
 
   figures(): readonly QuorumSeatFigures[] {
@@ -117,7 +117,7 @@ export class QuorumSeats {
         return reading;
       }
     }
-    return unclear("it is moved from one to the other again and again");
+    return unclear("it keeps moving between them");
   }
 
   async ask(request: QuorumRequest): Promise<RequestOutcome> {
@@ -129,7 +129,7 @@ export class QuorumSeats {
   }
 
   /**
-   * Reserves the VM's name for its two nodes at the quorum that is not in force. Otherwise a third node could put a newer record
+   * Reserves the VM's name for its two nodes at the inactive quorum. Otherwise a third node could put a newer record
    * there, which readers would follow. A primary reads its record periodically, which retries this.
    *
    * Returns why this node could not move the record there, if so.
@@ -177,8 +177,8 @@ export class QuorumSeats {
       return first;
     }
     if (first.tag === "unreachable") {
-      // The request was certainly not carried out there, so the other quorum may be asked. Only the preferred quorum
-      // makes a first record.
+      // The request was definitely not applied there, so the other quorum may be tried. Only the preferred quorum
+      // creates the first record.
       const second = request.change.tag === "create" ? first : await this.#at(otherSeat(this.#seat)).ask(request);
       if (this.#isWord(second)) {
         this.#seat = second.tag === "unknown" ? this.#seat : otherSeat(this.#seat);
@@ -191,14 +191,14 @@ export class QuorumSeats {
     return judgeByReading(request, first, await this.read(request.guest));
   }
 
-  /** Puts the other quorum in force. Undefined when it is, else why not, as a sentence. */
+  /** Makes the other quorum active. Returns an error message, or undefined on success. */
   async move(guest: string, to: QuorumSeat): Promise<string | undefined> {
     if (this.#options.alternate === undefined) {
-      return "the guest has one quorum only";
+      return "the VM has only one quorum";
     }
     const { reachable, problem } = this.#at(to);
     if (!reachable) {
-      return `the ${to} quorum cannot be reached from here, and would leave the guest without any: ${problem ?? ""}`;
+      return `the ${to} quorum cannot be reached from here, and would leave the VM without a quorum: ${problem ?? ""}`;
     }
     const reading = await this.read(guest);
     if (reading.tag === "unreachable") {
@@ -208,7 +208,7 @@ export class QuorumSeats {
     if (this.#seat === to) {
       return undefined;
     }
-    // A record that is frozen here and refused there would be in force nowhere.
+    // A record that is frozen here and refused there would be active nowhere.
     return (await this.#reserve(record)) ?? (await this.#moveAway(guest, to, record?.version));
   }
 
@@ -217,12 +217,12 @@ export class QuorumSeats {
     const after = await this.read(guest);
     return after.tag === "read" && this.#seat === to
       ? undefined
-      : `the record stays where it is: ${outcome.tag === "refused" ? outcome.reason : outcome.tag}`;
+      : `the record was not moved: ${outcome.tag === "refused" ? outcome.reason : outcome.tag}`;
   }
 
   /**
-   * Makes this node the owner although nothing allows it; see Override in quorum-record.ts. Where the quorum that is in force does
-   * not answer, the other one is taken, and stays in force.
+   * Forces this node to be the owner; see Override in quorum-record.ts. If the active quorum does not respond, the
+   * other one is used and stays active.
    */
   async force(guest: string, change: Extract<QuorumChange, { readonly tag: "force" }>): Promise<RequestOutcome> {
     const { preferred, alternate } = this.#options;
@@ -286,7 +286,7 @@ export class QuorumSeats {
     }
   }
 
-  /** Whether the record is the one in force, as far as this side can know. Remembers an override that it tells of. */
+  /** Returns true if the record is the active one as far as this side knows. Remembers any override in it. */
   #counts(record: QuorumRecord | undefined): boolean {
     if (!isLive(record) || record.version < this.#versionMin) {
       return false;
@@ -295,7 +295,7 @@ export class QuorumSeats {
     return true;
   }
 
-  /** Whether an answer stands, whatever the other quorum says. */
+  /** Returns true if the outcome is valid regardless of the other quorum. */
   #isWord(outcome: RequestOutcome): boolean {
     return outcome.tag === "refused" ? this.#counts(outcome.record) : outcome.tag !== "unreachable";
   }
@@ -316,7 +316,7 @@ export class QuorumSeats {
 
   #sayUnknown({ preferred, alternate }: Readings): QuorumReading {
     const silent = [preferred, alternate].find(({ tag }) => tag === "unreachable");
-    return silent?.tag === "unreachable" ? silent : unclear("neither quorum says so");
+    return silent?.tag === "unreachable" ? silent : unclear("neither has the current one");
   }
 
   #askAt(seat: QuorumSeat, { guest, expectedVersion, change }: Asked): Promise<RequestOutcome> {
@@ -348,8 +348,8 @@ function chooseSeatToForce(readings: Readings, node: string): QuorumSeat {
 }
 
 /**
- * The outcome of a request that neither quorum has decided, by what was read afterwards. `first` is what the quorum that seemed
- * to be in force has answered. An earlier copy of the request may be under way, or may have been granted.
+ * Infers the outcome of a request that neither quorum decided from a later read. `first` is the response of the quorum
+ * that seemed active. An earlier copy of the request may be in flight, or may have been granted.
  */
 function judgeByReading(
   { expectedVersion }: QuorumRequest,
@@ -363,12 +363,12 @@ function judgeByReading(
   }
   const { record } = reading;
   if (record?.version === expectedVersion) {
-    return first.tag === "unreachable" ? first : unclear("the wrong one was asked");
+    return first.tag === "unreachable" ? first : unclear("the request went to the inactive one");
   }
   return { tag: "refused", reason: record === undefined ? "NoRecord" : "VersionMismatch", record };
 }
 
 function unclear(why: string): { readonly tag: "unreachable"; readonly failure: QuorumFailure } {
-  const says = `which of the two quorums holds the guest's record is not to be found out: ${why}`;
+  const says = `cannot determine which of the two quorums holds the VM's record: ${why}`;
   return { tag: "unreachable", failure: new QuorumFailure({ code: "StoreUnavailable" }, says) };
 }

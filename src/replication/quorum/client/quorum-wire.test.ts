@@ -32,7 +32,7 @@ const ANSWERS: readonly QuorumAnswer[] = [
 ];
 
 describe("messages", () => {
-  test("come out as they went in, however the stream is cut", () => {
+  test("round-trip however the stream is chunked", () => {
     const bytes = Buffer.concat([
       ...CALLS.map(encodeQuorumMessage),
       ...ANSWERS.map((answer, id) => encodeQuorumMessage({ version: 1, id, answer })),
@@ -62,7 +62,7 @@ describe("messages", () => {
     expect(ANSWERS.map((answer) => parseAnswerMessage(extend({ id: 1, answer })).answer)).toEqual(ANSWERS);
   });
 
-  test("whatever arrives, only a Failure is thrown", () => {
+  test("arbitrary input throws only a Failure", () => {
     const onlyFailures = (act: () => unknown): boolean => {
       try {
         act();

@@ -1,16 +1,16 @@
 /**
- * What nodes and the quorum say to one another over mutual TLS.
+ * Wire protocol between nodes and the quorum, over mutual TLS.
  *
  *   node   -> quorum   {"version":1,"id":N,"call":{"tag":"change","request":{...}}}     change a guest's record
  *                      {"version":1,"id":N,"call":{"tag":"read","guest":"..."}}
- *                      {"version":1,"id":N,"call":{"tag":"health"}}                      also tells whether the store answers
- *                      {"version":1,"id":N,"call":{"tag":"remove","guest":"..."}}        the operator's alone: the guest is gone
+ *                      {"version":1,"id":N,"call":{"tag":"health"}}                      also checks the store
+ *                      {"version":1,"id":N,"call":{"tag":"remove","guest":"..."}}        operator only: the guest was deleted
  *   quorum -> node     {"version":1,"id":N,"answer":{"tag":...}}                         in any order, matched by id
  *
  * A message is a length (4 bytes, big endian, at most 16 KiB) and that many bytes of JSON in UTF-8. Unknown fields are ignored,
- * any other deviation is refused; a call with another version is answered with `notDone`/PeerVersionMismatch, and that
- * answer's form stays the same in every version. Calls may be in flight together. A change may be repeated with the
- * same requestId without being carried out twice.
+ * any other deviation is refused; a call with another version gets `notDone`/PeerVersionMismatch, and that
+ * response's format stays the same in every version. Calls may be in flight together. A change may be repeated with the
+ * same requestId without being applied twice.
  */
 import { Failure } from "../../../lib/failure.ts";
 import { FrameSplitter } from "../../../lib/frame-splitter.ts";
@@ -45,16 +45,16 @@ const aCall = aLenientVariant({
   health: {},
 });
 
-/** Why a call was certainly not carried out. */
+/** The reason that a call was definitely not applied. */
 export type NotDoneCode = ParsedBy<typeof aNotDoneCode>;
 const aNotDoneCode = aWord(
   "StoreUnavailable",
   "RecordDamaged",
-  /** `by` is not the node of the caller's certificate, or what is asked is not the caller's to ask. */
+  /** `by` is not the node in the caller's certificate, or the caller is not authorized for the call. */
   "ForeignNode",
   "BadRequest",
   "PeerVersionMismatch",
-  /** Other requests have changed the record again and again meanwhile, or the node is over its write rate. */
+  /** Concurrent requests kept changing the record, or the node exceeds its write rate. */
   "Contended",
   "Stopping",
 );
@@ -66,13 +66,13 @@ const recordField = { record: optional(aQuorumRecord) };
 
 export type QuorumAnswer = ParsedBy<typeof aResponse>;
 const aResponse = aLenientVariant({
-  /** If `changed` is false, the same request was carried out before. */
+  /** If `changed` is false, the same request was applied before. */
   granted: { record: aQuorumRecord, changed: aFlag },
   refused: { reason: aQuorumRefusal, ...recordField },
   record: recordField,
   removed: {},
   health: { storeAnswers: aFlag },
-  /** The change may or may not have been carried out. */
+  /** The change may or may not have been applied. */
   unknown: { why: aReason },
   notDone: { code: aNotDoneCode, why: aReason },
 });
@@ -100,14 +100,14 @@ export function encodeQuorumMessage(message: CallMessage | (AnswerMessage & { re
   return bytes;
 }
 
-/** Cuts the stream into messages; throws a {@link QuorumWireFailure} on a length or text that is none. */
+/** Splits the stream into messages; throws a {@link QuorumWireFailure} on an invalid length or invalid JSON. */
 export class QuorumMessageDecoder implements FrameSource<unknown> {
   readonly #frames = new FrameSplitter(4, (header) => {
     const length = header.getUint32(0);
     if (length > QUORUM_MESSAGE_BYTES_MAX) {
       throw new QuorumWireFailure(
         { code: "MessageTooLong", bytes: length, limitBytes: QUORUM_MESSAGE_BYTES_MAX },
-        `a message of ${length} bytes, where at most ${QUORUM_MESSAGE_BYTES_MAX} are allowed: the peer is no Twinrun process, or of another version`,
+        `a message of ${length} bytes, where at most ${QUORUM_MESSAGE_BYTES_MAX} are allowed: the peer is not a Twinrun process, or has another version`,
       );
     }
     return { length };
@@ -122,7 +122,7 @@ function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch (error) {
-    throw bad("it is no JSON", error);
+    throw bad("it is not JSON", error);
   }
 }
 
@@ -152,11 +152,7 @@ function parseWith<Value>(parse: Parse<Value>, value: unknown, path = "message")
 }
 
 function bad(problem: string, cause?: unknown): QuorumWireFailure {
-  return new QuorumWireFailure(
-    { code: "BadMessage", problem },
-    `a message of the quorum protocol is wrong: ${problem}`,
-    {
-      cause,
-    },
-  );
+  return new QuorumWireFailure({ code: "BadMessage", problem }, `invalid quorum protocol message: ${problem}`, {
+    cause,
+  });
 }
