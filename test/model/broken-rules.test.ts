@@ -1,4 +1,4 @@
-/** A model that finds nothing proves little: each of these breaks one rule on purpose, and the model must find it. */
+/** Mutation tests: each breaks one rule on purpose, and the model must detect it. */
 import { describe, expect, test } from "@jest/globals";
 import { decideQuorumRequest } from "../../src/replication/core/quorum-record.ts";
 import { step } from "../../src/replication/core/side.ts";
@@ -20,7 +20,7 @@ type Broken = Partial<Configuration> & {
   readonly finds: RegExp;
 };
 
-/** Production's step, then what `change` makes of it. */
+/** The production step, with its result modified by `change`. */
 const stepThen =
   (change: (done: Step, before: Side, event: SideEvent) => Step): Rules["step"] =>
   (side, event) =>
@@ -31,7 +31,7 @@ const withEffects = (done: Step, ...effects: readonly Effect[]): Step => ({
   effects: [...done.effects, ...effects],
 });
 
-/** The primary runs alone where production asks the quorum first. */
+/** The primary runs alone without the quorum's permission. */
 function runAloneUnasked(done: Step): Step {
   const { state } = done.side;
   if (!("role" in state) || state.tag !== "arbitrating") {
@@ -65,7 +65,7 @@ const brokenRules: readonly Broken[] = [
   {
     rule: "the quorum ignores the version a request was made on",
     budget: { ...small.budget, faults: 2 },
-    faults: ["linkLost", "answerLost"],
+    faults: ["linkLost", "responseLost"],
     rules: {
       decide: (record, request) => decideQuorumRequest(record, { ...request, expectedVersion: record?.version ?? 0 }),
     },
@@ -195,7 +195,7 @@ describe("the model finds that", () => {
   });
 });
 
-test("production's rules hold in a small world, to the end", () => {
+test("the production rules hold in an exhaustive search of a small world", () => {
   const found = runConfiguration(small);
   expect(found.violation ?? found.deadlock).toBeUndefined();
   expect(found.isComplete).toBe(true);

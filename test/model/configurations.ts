@@ -1,4 +1,4 @@
-/** What the model explores: small worlds, each with its faults, together everything the rules are about. */
+/** Model configurations: small worlds with their faults, which together cover all rules. */
 import { type AvailabilityMode } from "../../src/replication/core/messages.ts";
 import { explore, type Explored, isProtected } from "./explore.ts";
 import { fingerprintWorld } from "./fingerprint.ts";
@@ -12,7 +12,7 @@ export type Configuration = {
   readonly mode?: AvailabilityMode;
   readonly links: number;
   readonly budget: Budget;
-  /** Where so much is broken at once that a guest may lose its memory. */
+  /** Set if the faults may legitimately cost the guest its memory. */
   readonly mayBootCold?: boolean;
   readonly faults: readonly Fault[];
   /** In addition to the budget, the quorum's store is lost once, or restored to what it held at the start. */
@@ -20,7 +20,7 @@ export type Configuration = {
 };
 
 const crashes: readonly Fault[] = ["linkLost", "engineCrash", "guestCrash", "hostCrash"];
-const quorum: readonly Fault[] = ["answerLost", "requestLost", "duplicate"];
+const quorum: readonly Fault[] = ["responseLost", "requestLost", "duplicate"];
 
 export const configurations: readonly Configuration[] = [
   {
@@ -36,7 +36,7 @@ export const configurations: readonly Configuration[] = [
     from: "protected",
     links: 1,
     budget: { faults: 1, outputs: 1, epochs: 1, switchovers: 0, releases: 0, modes: 0 },
-    faults: [...crashes, ...quorum, "haste", "applyFailed", "guestFailed", "shutDown"],
+    faults: [...crashes, ...quorum, "earlyTimer", "applyFailed", "guestFailed", "shutDown"],
   },
   {
     name: "switchover",
@@ -44,7 +44,7 @@ export const configurations: readonly Configuration[] = [
     mayBootCold: true,
     links: 1,
     budget: { faults: 1, outputs: 1, epochs: 0, switchovers: 1, releases: 0, modes: 0 },
-    faults: [...crashes, ...quorum, "haste", "applyFailed", "guestFailed", "stayed"],
+    faults: [...crashes, ...quorum, "earlyTimer", "applyFailed", "guestFailed", "handOverCancelled"],
   },
   {
     name: "release",
@@ -52,7 +52,7 @@ export const configurations: readonly Configuration[] = [
     mayBootCold: true,
     links: 1,
     budget: { faults: 1, outputs: 1, epochs: 0, switchovers: 0, releases: 2, modes: 0 },
-    // A release ends a link, so a standby's QEMU that dies unheard would be two faults: a difference may be sent to it in vain.
+    // A release closes a link, so an undetected death of the standby's QEMU would be a second fault, and waste a delta.
     faults: ["linkLost", "engineCrash"],
   },
   {
@@ -60,7 +60,7 @@ export const configurations: readonly Configuration[] = [
     from: "protected",
     links: 1,
     budget: { faults: 2, outputs: 1, epochs: 0, switchovers: 0, releases: 0, modes: 0 },
-    faults: ["linkLost", "answerLost", "duplicate"],
+    faults: ["linkLost", "responseLost", "duplicate"],
   },
   {
     name: "links and engines",
@@ -68,10 +68,10 @@ export const configurations: readonly Configuration[] = [
     mayBootCold: true,
     links: 1,
     budget: { faults: 2, outputs: 1, epochs: 0, switchovers: 0, releases: 0, modes: 0 },
-    faults: ["linkLost", "engineCrash", "haste"],
+    faults: ["linkLost", "engineCrash", "earlyTimer"],
   },
   {
-    // With an engine dead besides it is 700,000 states, and holds as well.
+    // With an engine crash as well, this has 700,000 states and also passes.
     name: "a standby's engine is replaced",
     from: "protected",
     mayBootCold: true,
@@ -108,7 +108,7 @@ export const configurations: readonly Configuration[] = [
     mayBootCold: true,
     links: 1,
     budget: { faults: 1, outputs: 1, epochs: 0, switchovers: 0, releases: 0, modes: 0 },
-    faults: [...crashes, "answerLost"],
+    faults: [...crashes, "responseLost"],
   },
   {
     name: "HighAvailability, any fault",
@@ -124,7 +124,7 @@ export const configurations: readonly Configuration[] = [
     mode: "HighAvailability",
     links: 1,
     budget: { faults: 2, outputs: 1, epochs: 0, switchovers: 0, releases: 0, modes: 0 },
-    faults: ["linkLost", "answerLost", "duplicate"],
+    faults: ["linkLost", "responseLost", "duplicate"],
   },
   {
     name: "HighAvailability, crashes",
@@ -142,7 +142,7 @@ export const configurations: readonly Configuration[] = [
     mayBootCold: true,
     links: 1,
     budget: { faults: 1, outputs: 1, epochs: 0, switchovers: 1, releases: 0, modes: 0 },
-    faults: [...crashes, "answerLost", "stayed"],
+    faults: [...crashes, "responseLost", "handOverCancelled"],
   },
   {
     name: "to FaultTolerant",
@@ -154,7 +154,7 @@ export const configurations: readonly Configuration[] = [
     faults: ["linkLost", "engineCrash"],
   },
   {
-    // With a link lost or an engine dead besides it is a million states, and holds as well (2026-11-28).
+    // With a lost link or an engine crash as well, this has a million states and also passes (2026-11-28).
     name: "to HighAvailability",
     from: "protected",
     mayBootCold: true,

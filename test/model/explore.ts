@@ -1,6 +1,6 @@
 /**
- * Explores every world of a pair that can be reached. From each of them the pair must be able to become protected again without
- * another fault. A world from which it cannot is a deadlock.
+ * Exhaustive model checker for a pair. From every reachable world (global state), the pair must be able to become
+ * protected again without another fault; otherwise that world is a deadlock.
  */
 import { checkWorld, hasConflict, type Rules } from "./shell.ts";
 import { type Fault, listMoves, makeMove, type Move } from "./moves.ts";
@@ -24,7 +24,7 @@ export type Explored = Searched & {
   readonly deadlock: Finding | undefined;
 };
 
-/** Everybody is where they should be: the guest runs, seen as its mode has it, and its standby holds all of it. */
+/** Returns true if the guest runs with the output mode that it should have, and its standby is in sync. */
 export function isProtected({ hosts, record, mode }: World): boolean {
   const owner = record?.owner === NODES[0] ? 0 : 1;
   const primary = hosts[owner];
@@ -43,7 +43,7 @@ export function isProtected({ hosts, record, mode }: World): boolean {
   );
 }
 
-/** Where it may end: protected, the guest switched itself off, or a replica reports that it needs an override. */
+/** Goal states: protected, the guest shut itself down, or a replica reports that it needs an override. */
 function isGoal(world: World): boolean {
   return (
     isProtected(world) ||
@@ -81,7 +81,7 @@ export function explore({ start, faults, rules, worldsMax, mayBootCold }: Explor
   };
 }
 
-/** A world in a line. */
+/** Formats a world as one line. */
 export function describe({ record, hosts, released }: World): string {
   const sides = hosts.map(({ engine, guest }) => {
     const state = engine === null ? "dead" : engine.side.state.tag;

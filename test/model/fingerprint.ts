@@ -1,13 +1,13 @@
 /**
- * Tells worlds apart by what can follow from them.
+ * State fingerprints with symmetry reduction.
  *
- * Two worlds that differ only in names are one: which process it was (nonces), which session, which life of the guest are
- * renamed in the order in which they appear; versions, terms and epochs count from the lowest that is still mentioned, and
- * only their order, of epochs also their being neighbours, is kept. What no rule reads is left out. That is sound because the
- * machine does nothing with these but compare them; without it every recovery would lead into a new copy of all worlds.
+ * Worlds that differ only in identifiers are equal. Nonces, sessions and guest incarnations are renumbered in order of
+ * appearance. Versions, terms and epochs count from the lowest one present, preserving only their order and, for
+ * epochs, adjacency. Fields that no rule reads are omitted. That is valid because the state machine only compares these
+ * values; without it every recovery would lead to a new copy of the state space.
  *
- * A world is written as a string in which each of these takes one character beyond the letters, the class in the upper four
- * bits; parts that are shared between worlds are written once. The string is renamed and hashed to 64 bits in one go.
+ * A world is encoded as a string in which each such value is one non-ASCII character, with its class in the upper four
+ * bits. Shared parts are encoded once. The string is renumbered and hashed to 64 bits in one pass.
  */
 import { type QuorumRecord } from "../../src/replication/core/quorum-record.ts";
 import { type Side } from "../../src/replication/core/side-state.ts";
@@ -65,7 +65,7 @@ const requestMarks = memoize((requestId) => {
   return `${nonceMark(nonce)}${mark(VERSION, Number(version))}${change}`;
 });
 
-/** Any value, its fields in the order of their names; what the field is called tells the class of its value. */
+/** Encodes any value with its fields sorted by name. The field name determines the class of its value. */
 function write(value: unknown): string {
   if (typeof value !== "object" || value === null) {
     return String(value);
@@ -196,7 +196,7 @@ function writeStoreLoss({ storeLoss, record, hosts, links }: World): string {
   return JSON.stringify([storeLoss.hasHappened, record?.version, record?.term, replicas, sent]) + unshared;
 }
 
-/** Of each class, by value: what the value is called in this world. */
+/** The canonical number of each value in this world, per class. */
 const names = Array.from({ length: CLASSES_COUNT }, () => new Int32Array(4096));
 const seen: number[][] = Array.from({ length: CLASSES_COUNT }, () => []);
 

@@ -1,5 +1,5 @@
 /**
- * Explores configurations to their end and prints what it found; exits with 1 when a rule was broken.
+ * Explores configurations exhaustively and prints the results; exits with 1 when a rule was broken.
  *
  * usage: node test/model/main.ts [--long | NAME...]    all but the long ones; all; those that are named
  */
@@ -36,14 +36,14 @@ for (const { name, explore } of runs.filter(isWanted)) {
   const { worldsCount, movesCount, depth, isComplete, more = "" } = found;
   const counts = `${worldsCount} states, ${movesCount} transitions, depth ${depth}${more}`;
   const memory = Math.round(process.memoryUsage().rss / 1e6);
-  process.stdout.write(`${name}: ${counts}, ${seconds} s, ${memory} MB${isComplete ? "" : ", NOT TO THE END"}\n`);
+  process.stdout.write(`${name}: ${counts}, ${seconds} s, ${memory} MB${isComplete ? "" : ", INCOMPLETE"}\n`);
   const bad = found.violation ?? found.deadlock;
   if (bad !== undefined || !isComplete) {
     failed += 1;
     bad?.trace.forEach((line, index) => {
       process.stdout.write(`  ${index + 1}. ${line}\n`);
     });
-    process.stdout.write(`  ${bad === undefined ? "out of room" : `BROKEN: ${bad.says}`}\n`);
+    process.stdout.write(`  ${bad === undefined ? "state limit reached" : `BROKEN: ${bad.says}`}\n`);
   }
 }
 process.exitCode = failed === 0 ? 0 : 1;

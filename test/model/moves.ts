@@ -1,8 +1,8 @@
 /**
- * Everything that may happen next in a {@link World}: what the shells, the network and the quorum owe in the end (fair moves),
- * and what goes wrong, is asked by people or done by the guest, within a budget.
+ * Transitions (moves) of a {@link World}: fair moves, which shells, network and quorum eventually make, and a budget of
+ * faults, user requests and guest output.
  *
- * Nothing here knows of time: any armed timer may fire before anything else happens.
+ * The model has no time: any armed timer may fire before anything else happens.
  */
 import { linkOf } from "../../src/replication/engine/guest/side-predicates.ts";
 import { findRecordConflict } from "../../src/replication/core/generation.ts";
@@ -35,22 +35,22 @@ export type Fault =
   | "engineReplaced"
   | "guestCrash"
   | "hostCrash"
-  | "answerLost"
+  | "responseLost"
   | "requestLost"
   | "duplicate"
-  /** A timer that is long fires although nothing is broken. */
-  | "haste"
+  /** A long timer fires prematurely, although nothing is broken. */
+  | "earlyTimer"
   | "applyFailed"
   | "guestFailed"
   | "shutDown"
-  /** Something of a node is broken: it lets the other one go first. */
+  /** A node has a fault, so it yields to its peer. */
   | "impaired"
-  /** A hand-over takes too long for whoever waits for it. */
-  | "stayed"
-  /** The record goes on at the other quorum: nothing of it changes but the version (seats.ts). */
+  /** A hand-over is cancelled because it takes too long. */
+  | "handOverCancelled"
+  /** The record moves to the other quorum, which changes only its version (seats.ts). */
   | "moved";
 
-/** Nothing that may happen at the same time can tell whether an eager move was made before or after it. */
+/** An eager move commutes with all concurrent moves. */
 export type Move = {
   readonly says: string;
   readonly isFair: boolean;
@@ -59,12 +59,12 @@ export type Move = {
   readonly make: (shell: Shell) => void;
 };
 
-/** Elsewhere it changes nothing. The last one is kept for the end, which is in `alone`. */
+/** In other states a release has no effect. The budget's last release is reserved for the exit from `alone`. */
 const RELEASED_FROM: ReadonlySet<string> = new Set(["alone", "syncing", "declaring", "protected"]);
 
 const SHAPE = { qemuVersion: "", machine: "", ramBlocks: [], disks: [], devices: [] };
 
-/** The worlds one move away. */
+/** Lists the moves that are enabled in `world`. */
 export function listMoves(world: World, faults: ReadonlySet<Fault>): Move[] {
   const moves: Move[] = [];
   if (world.budget.modes > 0) {
@@ -111,7 +111,7 @@ function fair(moves: Move[], says: string, make: (shell: Shell) => void): void {
   moves.push({ says, isFair: true, make });
 }
 
-/** See {@link Move}: only this one is made, which spares all the orders in which the others could come. */
+/** Partial-order reduction (see {@link Move}): only this move is explored, not its interleavings with the others. */
 function eager(moves: Move[], says: string, make: (shell: Shell) => void): void {
   moves.push({ says, isFair: true, isEager: true, make });
 }
@@ -132,7 +132,7 @@ function budgeted(moves: Move[], from: keyof Budget, says: string, make: (shell:
   });
 }
 
-/** A stray made on a version that is past can only be refused, and nobody hears it; of equal ones, one is enough. */
+/** Removes duplicate strays, and those on an old version, which can only be refused without effect. */
 function forgetIdleStrays(world: World): void {
   const version = world.record?.version ?? 0;
   const kept = world.calls.filter((call, index) => {
@@ -165,7 +165,7 @@ function addEngineMoves(moves: Move[], world: World, { host, faults }: HostFault
     return;
   }
   if (engine.deathUnheard) {
-    fair(moves, `${node}: hears that QEMU died`, (shell) => {
+    fair(moves, `${node}: detects that QEMU died`, (shell) => {
       shell.setEngine(host, { deathUnheard: false });
       shell.post(host, { tag: "guestDied" });
     });
@@ -176,7 +176,7 @@ function addEngineMoves(moves: Move[], world: World, { host, faults }: HostFault
     });
   }
   if (engine.side.state.tag === "leaving") {
-    eager(moves, `${node}: leaves a note of what its QEMU holds`, (shell) => {
+    eager(moves, `${node}: saves the position of its QEMU`, (shell) => {
       shell.endWithNote(host);
     });
   }
@@ -187,7 +187,7 @@ function addEngineMoves(moves: Move[], world: World, { host, faults }: HostFault
     });
   }
   if (engine.side.mode !== world.mode) {
-    fair(moves, `${node}: hears that the mode is ${world.mode}`, (shell) => {
+    fair(moves, `${node}: learns that the mode is ${world.mode}`, (shell) => {
       shell.post(host, { tag: "modeAsked", mode: world.mode });
     });
   }
@@ -195,12 +195,12 @@ function addEngineMoves(moves: Move[], world: World, { host, faults }: HostFault
   addTimerMoves(moves, world, { host, faults });
   const mayRelease = world.budget.releases === 1 ? engine.side.state.tag === "alone" : world.budget.releases > 0;
   if (mayRelease && RELEASED_FROM.has(engine.side.state.tag)) {
-    budgeted(moves, "releases", `${node}: release asked`, (shell) => {
+    budgeted(moves, "releases", `${node}: release requested`, (shell) => {
       shell.post(host, { tag: "releaseAsked" });
     });
   }
   if (world.budget.switchovers > 0 && engine.side.state.tag === "protected") {
-    budgeted(moves, "switchovers", `${node}: switchover asked`, (shell) => {
+    budgeted(moves, "switchovers", `${node}: switchover requested`, (shell) => {
       shell.post(host, { tag: "switchoverAsked" });
     });
   }
@@ -252,7 +252,7 @@ function startEngine(shell: Shell, host: HostIndex): void {
   });
 }
 
-/** A nonce that nothing in the world remembers is as good as one that never was. */
+/** A nonce that nothing in the world references can be reused. */
 function freshNonce(world: World, node: string): string {
   const remembered = new Set<string>();
   const remember = (text: string): void => {
@@ -285,7 +285,7 @@ function freshNonce(world: World, node: string): string {
   return `${node}${count}`;
 }
 
-/** One that is over, of which a side still knows. */
+/** Returns an ended session that the side still references. */
 function lastSession(engine: Engine | null): string {
   const state = engine?.side.state;
   if (state === undefined) {
@@ -365,7 +365,7 @@ function addReplicationMoves(moves: Move[], world: World, host: HostIndex): void
   };
   const { next, first, mode, capturedLength } = replication;
   if (mode === "HighAvailability") {
-    // As soon as the guest has written; nobody can tell whether that was before or after what others do.
+    // An epoch ends as soon as the guest has written; its order relative to other moves is unobservable.
     if (next === first || guest.past.length > capturedLength) {
       fair(moves, `${node}: ends epoch ${next}`, capture);
     }
@@ -406,8 +406,8 @@ function addTimerMoves(moves: Move[], world: World, { host, faults }: HostFaults
       shell.post(host, { tag: "timerFired", timer });
     };
     if (isTooEarly(world, host, timer)) {
-      if (world.budget.faults > 0 && faults.has("haste")) {
-        fault(moves, `${NODES[host]}: ${timer} fires before its time`, make);
+      if (world.budget.faults > 0 && faults.has("earlyTimer")) {
+        fault(moves, `${NODES[host]}: ${timer} fires prematurely`, make);
       }
     } else {
       fair(moves, `${NODES[host]}: ${timer} fires`, make);
@@ -417,11 +417,11 @@ function addTimerMoves(moves: Move[], world: World, { host, faults }: HostFaults
 
 /** Timers that are so long that they fire only when something else is broken. */
 function isTooEarly(world: World, host: HostIndex, timer: TimerName): boolean {
-  // A lease is over before the other side's patience is.
+  // A lease expires before the other side's timeout.
   if (timer === "ackOverdue" || world.hosts[other(host)].guest?.gate === "leased") {
     return true;
   }
-  // An owner without its guest waits for the standby as long as that one may be granted what it asks for.
+  // An owner without its guest waits as long as the standby can still be granted a takeover.
   const state = world.hosts[other(host)].engine?.side.state.tag;
   const mayTakeOver = world.record?.peerState === "InSync" || state === "activating";
   return timer === "coldGrace" && mayTakeOver && (state === "holding" || state === "asking" || state === "activating");
@@ -432,7 +432,7 @@ function isTooEarly(world: World, host: HostIndex, timer: TimerName): boolean {
 function addGuestMoves(moves: Move[], world: World, host: HostIndex): void {
   const { guest } = world.hosts[host];
   const replication = world.hosts[host].engine?.replication ?? null;
-  // There what is sent tells of a write, which has its answer with its acknowledgement; without an engine it has none.
+  // In HighAvailability, output reports a write, which completes with its acknowledgement, and never without an engine.
   const isAwaited = replication?.mode === "HighAvailability" && replication.phase === "epochs";
   if (guest?.mode === "running" && world.budget.outputs > 0) {
     budgeted(moves, "outputs", `${NODES[host]}: the guest sends (${guest.gate})`, (shell) => {
@@ -455,7 +455,7 @@ function addLeaseMoves(moves: Move[], world: World, host: HostIndex): void {
     world.hosts[other(host)].engine !== null &&
     world.links.some(({ up, closing }) => up[0] && up[1] && !closing[0] && !closing[1]);
   if (guest?.gate === "leased" && !hears) {
-    fair(moves, `${NODES[host]}: the lease is over`, (shell) => {
+    fair(moves, `${NODES[host]}: the lease expires`, (shell) => {
       shell.changeGuest(host, { gate: "lapsed" });
     });
   }
@@ -510,8 +510,8 @@ function addEngineFaults(
       shell.post(host, { tag: "healthChanged", isImpaired: true });
     });
   }
-  if (faults.has("stayed") && side.state.tag === "handingOver") {
-    fault(moves, `${node}: the guest is to stay`, (shell) => {
+  if (faults.has("handOverCancelled") && side.state.tag === "handingOver") {
+    fault(moves, `${node}: the hand-over is cancelled`, (shell) => {
       shell.post(host, { tag: "stayAsked" });
     });
   }
@@ -541,7 +541,7 @@ function addEngineFaults(
     });
   }
   if (faults.has("shutDown") && runs) {
-    fault(moves, `${node}: the guest switches itself off`, (shell) => {
+    fault(moves, `${node}: the guest shuts itself down`, (shell) => {
       shell.post(host, { tag: "guestShutDown" });
     });
   }
@@ -666,7 +666,7 @@ function describeItem(item: Item): string {
 // The quorum.
 
 function addStoreLossMoves(moves: Move[], { storeLoss, calls, hosts, record }: World): void {
-  // The service is stopped for this, so no request is under way.
+  // The service is stopped for this, so no request is in flight.
   if (storeLoss?.hasHappened === false && calls.length === 0 && record !== storeLoss.replacement) {
     const make = (shell: Shell): void => {
       shell.world.record = storeLoss.replacement;
@@ -706,7 +706,7 @@ function addCallMoves(moves: Move[], world: World, index: number, faults: Readon
       return addAskMoves(moves, world, { call, index, faults });
     case "stray":
       moves.push({
-        says: `quorum: carries out a stray ${describeRequest(call.request)}`,
+        says: `quorum: applies a stray ${describeRequest(call.request)}`,
         isFair: false,
         make: (shell) => {
           decide(shell, call.request);
@@ -750,15 +750,15 @@ function addAskMoves(moves: Move[], world: World, { call, index, faults }: CallO
       setCall(shell, index, { ...call, decision: decide(shell, request) });
     });
   } else {
-    fair(moves, `${NODES[host]}: is told that ${asks} is ${decision.tag}`, (shell) => {
+    fair(moves, `${NODES[host]}: learns that ${asks} is ${decision.tag}`, (shell) => {
       answer(shell, { call, index, faults }, decision);
     });
   }
   if (world.budget.faults === 0) {
     return;
   }
-  if (faults.has("answerLost")) {
-    fault(moves, `${NODES[host]}: no answer to ${asks}`, (shell) => {
+  if (faults.has("responseLost")) {
+    fault(moves, `${NODES[host]}: no response to ${asks}`, (shell) => {
       answer(shell, { call, index, faults }, { tag: "unknown" });
       if (decision === null) {
         shell.world.calls = [...shell.world.calls, { tag: "stray", request }];

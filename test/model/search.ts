@@ -1,15 +1,15 @@
 /**
- * Breadth-first search of every world that can be reached, to the end.
+ * Exhaustive breadth-first search of a state space.
  *
- * Worlds are told apart by a 64-bit hash of their encoding: with a million worlds the chance that any two of them fall
- * together is below 1 in 30 million. Only hashes, labels, predecessors and fair moves are kept; worlds live as long as they wait to
- * be explored. A shortest path to a world is made anew from the predecessors.
+ * Worlds (states) are identified by a 64-bit hash: with a million worlds, the chance of any collision is below 1 in 30
+ * million. Only hashes, labels, predecessors and fair moves are retained; a world exists only while it is queued.
+ * Shortest paths are reconstructed from the predecessors.
  *
- * Afterwards the search can go backwards over the fair moves alone, to find worlds that never reach a goal without another fault.
+ * A backward search over the fair moves then finds worlds that cannot reach a goal without another fault.
  */
 import { type Fingerprint } from "./fingerprint.ts";
 
-/** A rule that must always hold is broken. */
+/** An invariant violation. */
 export class Violation extends Error {
   override readonly name = "Violation";
 }
@@ -21,12 +21,12 @@ export type Space<World, Move extends AnyMove> = {
   readonly start: World;
   readonly worldsMax: number;
   readonly listMoves: (world: World) => Iterable<Move>;
-  /** Leaves `world` as it is. Throws a Violation. */
+  /** Does not modify `world`. Throws a Violation. */
   readonly makeMove: (world: World, move: Move) => World;
   readonly fingerprint: (world: World) => Fingerprint;
-  /** One of a few texts, by which goals are named afterwards. */
+  /** One of a few labels, which identify goals afterwards. */
   readonly label: (world: World) => string;
-  /** A world in a line of a trace. */
+  /** Formats a world as one line of a trace. */
   readonly describe: (world: World) => string;
 };
 
@@ -154,7 +154,7 @@ export class Search<World, Move extends AnyMove> {
     };
   }
 
-  /** After a complete run: the nearest world from which no fair moves lead to a goal. `says` is what that means. */
+  /** After a complete run, finds the nearest world from which no fair moves lead to a goal. */
   findDeadlock(isGoal: (label: string) => boolean, says: string): Finding | undefined {
     const count = this.#numbers.size;
     const edges = this.#fairFrom.length;
@@ -236,7 +236,7 @@ export class Search<World, Move extends AnyMove> {
     return result;
   }
 
-  /** What happened on the shortest way to a world: the way is made again, for only its numbers were kept. */
+  /** Replays the shortest path to a world, of which only the numbers were retained. */
   #trace(to: number): string[] {
     const path: number[] = [];
     for (let number = to; number > 0; number = this.#parents.at(number)) {
@@ -252,7 +252,7 @@ export class Search<World, Move extends AnyMove> {
           return `${move.says}   [${describe(after)}]`;
         }
       }
-      throw new Error("a path cannot be made again: the model is not deterministic");
+      throw new Error("a path cannot be replayed: the model is not deterministic");
     });
   }
 }

@@ -1,4 +1,4 @@
-/** Two quorums are one: whatever is lost, late or repeated, at most one decides, and all its changes follow one another. */
+/** Two quorums behave as one: despite losses, delays and duplicates, at most one is active and all changes are ordered. */
 import { describe, expect, test } from "@jest/globals";
 import { decideQuorumRequest, type QuorumRecord } from "../../src/replication/core/quorum-record.ts";
 import { findSeat, isLive } from "../../src/replication/core/quorum-seat.ts";
@@ -97,7 +97,7 @@ const broken: readonly Broken[] = [
   },
 ];
 
-describe("it is found that", () => {
+describe("the model finds that", () => {
   test.each(broken)("$rule", ({ rules, finds, hasOverrides = false }) => {
     const limits = { changesMax: hasOverrides ? 4 : 6, hasOverrides };
     expect(exploreSeats(limits, { ...productionSeatRules, ...rules }).problem).toMatch(finds);

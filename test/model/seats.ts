@@ -1,17 +1,17 @@
 /**
- * The two quorums of one guest (quorum-seat.ts), explored to the end: every request that either side could ever have
- * made, on any version, may reach either quorum at any moment, any number of times. So no client, network, crash or clock is in the
- * model, and what holds here holds for all of them; only two promises are taken from whoever asks: a first record is asked for at
- * the preferred quorum only, and what is to be settled was really frozen at the other one.
+ * Exhaustive model of a guest's two quorums (quorum-seat.ts). Any request of either side, on any version, may reach
+ * either quorum at any time and any number of times, which covers all clients, networks, crashes and clocks. It assumes
+ * only that the first record is created at the preferred quorum, and that a settled record was really frozen at the
+ * other one.
  *
- * Kept beside the two records: what one single quorum would hold that has carried out the same changes and knows nothing of moves.
+ * A reference record tracks what a single quorum would hold after the same changes, without moves.
  *
- * A person may force an owner at either quorum, at any moment, knowing the latest term. Whatever is older than that does not count
- * any more, wherever it is and whatever becomes of it: the other quorum may come back with a record that looks live, and go on
- * changing it. Who reads that one alone is misled, which is what the person has answered for; who reads both never is.
+ * An administrator who knows the latest term may force an owner at either quorum at any time, which supersedes
+ * everything older. The other quorum may return with a record that looks live, and keep changing it. A reader of only
+ * that one is misled, which is the accepted risk of an override; a reader of both never is.
  *
- * In every world a third node tries every change at each quorum that has a record or a reservation. It keeps no promise, and also
- * settles records that it has made up. All of that has to be refused, so it adds no worlds.
+ * In every world a third node tries every change at each quorum that has a record or a reservation. It ignores both
+ * assumptions, and also settles forged records. All of that must be refused, so it adds no worlds.
  */
 import {
   decideQuorumRequest,
@@ -33,19 +33,19 @@ export const productionSeatRules: SeatRules = { decide: decideQuorumRequest, fin
 
 export type SeatLimits = {
   readonly changesMax: number;
-  /** Whether a person may be among those who ask; there are many more worlds then. */
+  /** Includes manual overrides, which adds many worlds. */
   readonly hasOverrides: boolean;
 };
 
 type Stores = { readonly [Seat in QuorumSeat]: QuorumRecord | undefined };
 type SeatWorld = {
   readonly stores: Stores;
-  /** All that was ever frozen, by where. */
+  /** Every record that was ever frozen, by quorum. */
   readonly frozen: { readonly [Seat in QuorumSeat]: readonly QuorumRecord[] };
-  /** Of the one quorum that both together are. */
+  /** The record of the equivalent single quorum. */
   readonly whole: QuorumRecord | undefined;
   readonly versionMax: number;
-  /** Of the last override; what is older does not count. */
+  /** The version of the last override, which supersedes older ones. */
   readonly forcedVersion: number;
 };
 
@@ -59,7 +59,7 @@ const SEATS: readonly QuorumSeat[] = ["preferred", "alternate"];
 const NODES = ["a", "b"] as const;
 const OVERRIDE = { who: "admin", why: "fire", at: "2026-01-31T08:30:00Z" };
 
-/** Every world that so many changes can make, or the first in which something is wrong. */
+/** Explores every world within the limit of changes, and stops at the first violation. */
 export function exploreSeats(limits: SeatLimits, rules: SeatRules = productionSeatRules): SeatsExplored {
   const nothing: Stores = { preferred: undefined, alternate: undefined };
   const start: SeatWorld = {
@@ -153,7 +153,7 @@ function* listRequests(
 
 type Arrival = { readonly seat: QuorumSeat; readonly request: QuorumRequest; readonly rules: SeatRules };
 
-/** What the world is then, or what is wrong. */
+/** Returns the next world, or a violation message. */
 function arrive(world: SeatWorld, { seat, request, rules }: Arrival): SeatWorld | string {
   const { stores, frozen, whole, versionMax } = world;
   const decision = rules.decide(stores[seat], request);
@@ -200,7 +200,9 @@ const isSameContent = (one: QuorumRecord, other: QuorumRecord): boolean =>
   [one.owner, one.peer, one.peerState, one.term, one.epoch].join() ===
   [other.owner, other.peer, other.peerState, other.term, other.epoch].join();
 
-/** Whoever reads, one quorum or both, never believes anything else than what counts, and with both always finds the way on. */
+/**
+ * Checks that a reader of one or both quorums trusts only the current record, and that a reader of both can always proceed.
+ */
 function findMisread({ stores, whole, forcedVersion }: SeatWorld, { find, decide }: SeatRules): string | undefined {
   const unreachable = { tag: "unreachable" } as const;
   const views: readonly (readonly QuorumSeat[])[] = [SEATS, ["preferred"], ["alternate"]];

@@ -1,6 +1,6 @@
 /**
- * Carries out in a {@link World} what the protocol machine wants done, the way the engine does it, and checks on every step
- * what must never happen. What takes time in the engine (a copy, a start, an answer) is left to a move of its own (moves.ts).
+ * Model shell: runs the state machine's effects in a {@link World} as the engine would, and checks the invariants at
+ * every step. Slow operations (a copy, a start, a response) complete in separate moves (moves.ts).
  */
 import { step } from "../../src/replication/core/side.ts";
 import { decideQuorumRequest } from "../../src/replication/core/quorum-record.ts";
@@ -28,7 +28,7 @@ import {
   type World,
 } from "./world.ts";
 
-/** What the model runs: production's functions, or in a test ones that break a rule. */
+/** The functions under test: the production ones, or mutants. */
 export type Rules = {
   readonly step: (side: Side, event: SideEvent) => Step;
   readonly decide: typeof decideQuorumRequest;
@@ -45,7 +45,7 @@ export const isStoreLost = ({ storeLoss }: World): boolean => storeLoss?.hasHapp
 export class Shell {
   readonly world: World;
   readonly #rules: Rules;
-  /** An engine that is about to end has told the next one what QEMU holds. */
+  /** An exiting engine has saved QEMU's position for the next one. */
   #isHoldingKept = false;
 
   constructor(world: World, rules: Rules) {
@@ -53,7 +53,7 @@ export class Shell {
     this.#rules = rules;
   }
 
-  /** Gives the machine one event and performs what it answers. */
+  /** Delivers one event to the state machine and runs its effects. */
   post(host: HostIndex, event: SideEvent): void {
     const engine = this.#engine(host);
     if (engine.side.state.tag === "ended") {
@@ -76,7 +76,7 @@ export class Shell {
     return this.#rules.decide(...args);
   }
 
-  /** The engine ends, and the next one knows what QEMU holds. */
+  /** Exits the engine after saving QEMU's position for the next one. */
   endWithNote(host: HostIndex): void {
     this.#isHoldingKept = true;
     this.post(host, { tag: "holdingKept" });
@@ -87,7 +87,7 @@ export class Shell {
     this.world.hosts = withPlace(hosts, host, { ...hosts[host], ...change, text: "" });
   }
 
-  /** A new process. */
+  /** Installs a new engine process. */
   putEngine(host: HostIndex, engine: Engine): void {
     this.#setHost(host, { engine });
   }
@@ -139,7 +139,7 @@ export class Shell {
     this.setLink(name, { queues: withPlace(link.queues, to, next) });
   }
 
-  /** One end is gone without a word to its engine: it ended, or will be told by the caller. */
+  /** Drops one end without notifying its engine, which has exited or is notified by the caller. */
   dropEnd(name: string, host: HostIndex): void {
     const link = this.world.links.find((candidate) => candidate.name === name);
     if (link?.up[host] !== true) {
@@ -151,7 +151,7 @@ export class Shell {
     this.setLink(name, { up, closing, queues });
   }
 
-  /** The engine's process is gone: its connections, its requests as far as anybody waits for them, its memory of everything. */
+  /** Removes the engine process with its connections and state. Its undecided requests become strays. */
   dropEngine(host: HostIndex): void {
     for (const { name } of this.world.links) {
       this.dropEnd(name, host);
@@ -170,7 +170,7 @@ export class Shell {
 
   // Output.
 
-  /** Something leaves: all of the guest's past up to `length`. */
+  /** Releases the guest's output history up to `length`. */
   release(host: HostIndex, length: number, by: "gate" | "acknowledged"): void {
     const { guest } = this.world.hosts[host];
     if (guest === null || length <= guest.gone) {
@@ -196,7 +196,7 @@ export class Shell {
         throw new Violation(`${NODES[host]} releases ${past}, which the standby never held`);
       }
       if (!isOwner && released.startsWith("!")) {
-        return; // A late packet of a life that is over.
+        return; // A late packet from a previous incarnation.
       }
     }
     if (!past.startsWith(released) && !released.startsWith(past)) {
@@ -209,7 +209,7 @@ export class Shell {
 
   // Effects.
 
-  /** One for all shells: a new shell is made for every transition. */
+  /** Static, because a new shell is created for every transition. */
   static readonly #performers: Performers<[shell: Shell, host: HostIndex]> = {
     readRecord: (_, shell, host) => {
       shell.#readRecord(host);
@@ -252,7 +252,7 @@ export class Shell {
         shell.changeGuest(host, { mode: "running" });
       }
     },
-    // Where switches send what is for the guest is not modelled.
+    // Switch forwarding is not modelled.
     announceGuest: () => undefined,
     openOutput: (_, shell, host) => {
       shell.changeGuest(host, { gate: "open" });
@@ -263,7 +263,7 @@ export class Shell {
         shell.changeGuest(host, { gate: "held" });
       }
     },
-    // It counts from the last heartbeat that came back.
+    // The lease starts from the last echoed heartbeat.
     leaseOutput: (_, shell, host) => {
       shell.changeGuest(host, { gate: "lapsed" });
     },
@@ -317,7 +317,7 @@ export class Shell {
     },
   };
 
-  /** Of a copy that was never acknowledged nobody knows what the standby has of it. */
+  /** The standby's state is unknown if it never acknowledged the copy. */
   #endSession(host: HostIndex, { session, acked }: EffectOf<"endSession">): void {
     const { replication } = this.#engine(host);
     if (replication?.session === session) {
@@ -392,7 +392,7 @@ export class Shell {
     this.setReplication(host, { marks: replication.marks.filter(({ epoch }) => epoch > throughEpoch) });
   }
 
-  /** Where memory was copied as well, output is held and writes have their answers from now on: the guest has said all it could. */
+  /** After a memory copy, output is buffered and writes complete immediately; the guest has no pending output. */
   #startEpochs(host: HostIndex, { first }: EffectOf<"startEpochs">): void {
     const { replication } = this.#engine(host);
     if (replication?.phase === "epochs") {
@@ -467,7 +467,7 @@ export class Shell {
     const { record, released } = this.world;
     const { guest } = this.world.hosts[host];
     if (guest === null) {
-      return; // It died, which the engine is about to hear.
+      return; // QEMU died, which the engine is about to detect.
     }
     const holds = this.#content(host);
     if (holds?.epoch !== epoch) {
@@ -490,7 +490,7 @@ export class Shell {
   }
 }
 
-/** What has to be true at rest, between any two steps. */
+/** Checks the invariants that hold between steps. */
 export function checkWorld(world: World): void {
   for (const host of HOSTS) {
     checkClaim(world, host);
@@ -506,7 +506,7 @@ export function checkWorld(world: World): void {
   }
 }
 
-/** Whether what a guest says can be heard now. */
+/** Returns true if the guest's output currently reaches clients. */
 export function isSeen({ hosts }: World, host: HostIndex): boolean {
   const { guest } = hosts[host];
   return guest?.mode === "running" && (guest.gate === "open" || guest.gate === "leased");
@@ -521,7 +521,7 @@ function checkGate({ hosts, record }: World, host: HostIndex): void {
   }
 }
 
-/** A side that may ask for the guest has all of the epoch it claims. */
+/** Checks that a side that may take over has all of the epoch that it claims. */
 function checkClaim({ hosts }: World, host: HostIndex): void {
   const { engine, guest } = hosts[host];
   const state = engine?.side.state;

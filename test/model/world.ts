@@ -1,11 +1,10 @@
 /**
- * The small world in which the exhaustive model lives: two hosts, the quorum's record, the links between the hosts and the
- * requests on their way to the quorum. Values never change in place except for the world itself, which is copied for each
- * transition; so equal parts are shared and their encoding is computed once.
+ * Global state (world) of the exhaustive model: two hosts, their links, the quorum's record and the requests in flight.
+ * Only the world itself is mutable, and it is copied for each transition, so equal parts are shared and encoded once.
  *
- * A guest is the string of the outputs it has made: each letter one output, each life of the guest (boot or takeover) with a
- * letter of its own. What has been seen outside is such a string too. "Nothing seen outside may be taken back" then reads: what
- * was seen is a prefix of the past of whatever runs later.
+ * A guest is its output history (`past`): one letter per output, with a different letter for each incarnation (boot or
+ * takeover). The externally visible history is such a string too. The output commit rule then reads: the visible
+ * history is a prefix of the history of any guest that runs later.
  */
 import { type Generation } from "../../src/replication/core/generation.ts";
 import { type AvailabilityMode, type Message } from "../../src/replication/core/messages.ts";
@@ -24,18 +23,18 @@ export function other(host: HostIndex): HostIndex {
   return host === 0 ? 1 : 0;
 }
 
-/** What a waiting QEMU has in its memory: complete at an epoch, or (null) nothing that could run. */
+/** The memory of a standby's QEMU: complete at an epoch, or (null) not runnable. */
 export type Content = { readonly session: string; readonly epoch: number; readonly past: string } | null;
 
 /** One QEMU process. */
 export type Guest = {
   readonly mode: "incoming" | "prelaunch" | "running" | "paused";
-  /** Letter of the outputs of this life. */
+  /** The output letter of this incarnation. */
   readonly life: string;
   readonly past: string;
-  /** `lapsed`: a lease that is over, so that nothing leaves until it is renewed. */
+  /** `lapsed`: the lease has expired, so output is blocked until it is renewed. */
   readonly gate: "open" | "held" | "closed" | "leased" | "lapsed";
-  /** How much of `past` has left, or was thrown away. */
+  /** Length of the prefix of `past` that was released or discarded. */
   readonly gone: number;
   readonly holds: Content;
 };
@@ -48,15 +47,15 @@ export type Replication = {
   readonly phase: "copying" | "copied" | "epochs";
   /** HighAvailability: the guest's memory is being copied as well. */
   readonly copiesMemory: boolean;
-  /** How long the guest's past was at the last capture. */
+  /** Length of the guest's history at the last capture. */
   readonly capturedLength: number;
   readonly next: number;
   readonly first: number;
-  /** Captured and not released: how long the guest's past was at each. */
+  /** Captured but unreleased epochs, with the history's length at each. */
   readonly marks: readonly { readonly epoch: number; readonly length: number }[];
   readonly finalWanted: boolean;
   readonly stopped: boolean;
-  /** What the standby really held last of this session. */
+  /** The history that the standby actually last committed in this session. */
   readonly heldPast: string | null;
 };
 
@@ -64,24 +63,24 @@ export type Engine = {
   readonly side: Side;
   readonly opens: "dial" | "listen" | null;
   readonly replication: Replication | null;
-  /** From which acknowledged epoch on this engine knows all that was written since. */
+  /** The acknowledged epoch since which this engine has tracked all writes. */
   readonly base: { readonly session: string; readonly epoch: number; readonly mode: AvailabilityMode } | null;
   readonly reception: { readonly session: string; readonly staged: Content } | null;
   readonly starting: "primary" | "standby" | null;
   readonly activating: boolean;
-  /** QEMU is gone and the engine has not heard of it. */
+  /** QEMU has exited and the engine has not detected it. */
   readonly deathUnheard: boolean;
 };
 
 export type Host = {
   readonly engine: Engine | null;
   readonly guest: Guest | null;
-  /** The guest switched itself off: nothing is started any more. */
+  /** The guest shut itself down, so nothing is restarted. */
   readonly resting: boolean;
   readonly generation?: Generation | undefined;
-  /** A past that was seen outside and is on these disks only. */
+  /** An externally visible history that exists only on these disks. */
   readonly unshared?: string | undefined;
-  /** What fingerprint.ts writes for it, once written. */
+  /** Cached encoding; see fingerprint.ts. */
   text: string;
 };
 
@@ -93,14 +92,14 @@ export type EpochFrames = {
 };
 export type Item = Message | EpochFrames;
 
-/** One replication link. An end is up as long as its engine has not heard that the connection is gone. */
+/** One replication link. An end is up as long as its engine has not detected that the connection is gone. */
 export type Link = {
   readonly name: string;
   readonly up: readonly [boolean, boolean];
   readonly closing: readonly [boolean, boolean];
-  /** On the way to each host. */
+  /** Items in flight to each host. */
   readonly queues: readonly [readonly Item[], readonly Item[]];
-  /** What fingerprint.ts writes for it, once written. */
+  /** Cached encoding; see fingerprint.ts. */
   text: string;
 };
 
@@ -108,9 +107,9 @@ export type Call =
   | {
       readonly tag: "read";
       readonly host: HostIndex;
-      /** What the record was at some time since the question: any of it may be the answer. */
+      /** Every value of the record since the read started; any of them may be returned. */
       readonly records: readonly (QuorumRecord | null)[];
-      /** The side asked again meanwhile, so it is answered twice. */
+      /** The side started another read meanwhile, so it gets two responses. */
       readonly twice: boolean;
     }
   | {
@@ -119,7 +118,7 @@ export type Call =
       readonly request: QuorumRequest;
       readonly decision: QuorumDecision | null;
     }
-  /** A request nobody waits for: a duplicate, or one whose sender gave up or died. It may yet be carried out. */
+  /** A duplicate request, or one whose sender timed out or died. It may still be applied. */
   | { readonly tag: "stray"; readonly request: QuorumRequest };
 
 export type Budget = {
@@ -127,14 +126,14 @@ export type Budget = {
   readonly outputs: number;
   readonly epochs: number;
   readonly switchovers: number;
-  /** How often somebody may say that the guest is to run on unprotected: a protected side has to be told twice. */
+  /** The number of release requests; a protected side needs two. */
   readonly releases: number;
-  /** How often the mode is changed. */
+  /** The number of mode changes. */
   readonly modes: number;
 };
 
 export type World = {
-  /** What the assignments say now. */
+  /** The mode in the current assignments. */
   mode: AvailabilityMode;
   record: QuorumRecord | null;
   /** Set where the quorum's store may be replaced once: by an empty one (null), or by a backup. */
@@ -142,7 +141,7 @@ export type World = {
   hosts: [Host, Host];
   links: readonly Link[];
   calls: readonly Call[];
-  /** The longest past of which an output was seen outside. */
+  /** The longest externally visible history. */
   released: string;
   livesCount: number;
   coldBoots: number;
@@ -173,7 +172,7 @@ export function copyWorld(world: World): World {
   return { ...world, hosts: [world.hosts[0], world.hosts[1]] };
 }
 
-/** A pair with one place replaced. */
+/** A pair with one element replaced. */
 export function withPlace<T>(pair: readonly [T, T], place: HostIndex, value: T): [T, T] {
   return place === 0 ? [value, pair[1]] : [pair[0], value];
 }

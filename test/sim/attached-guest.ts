@@ -1,4 +1,4 @@
-/** The QEMU that a simulated engine is attached to, with what a takeover asks of it (replication/engine/guest/attached-guest.ts). */
+/** Simulated QEMU attachment with the operations that a takeover needs (replication/engine/guest/attached-guest.ts). */
 import { type GuestTakeoverOptions } from "../../src/replication/engine/takeover.ts";
 import { type EffectOf } from "../../src/replication/core/side-state.ts";
 import { pause } from "../../src/platform/telemetry/clock.ts";
@@ -12,7 +12,7 @@ export class SimAttachedGuest implements Readonly<GuestTakeoverOptions<SimRecept
   readonly #world: World;
   readonly #host: SimHost;
   readonly #process: SimProcess;
-  /** What the quorum's grant was about. */
+  /** The epoch and term that the quorum granted. */
   #granted: EffectOf<"activate"> | undefined;
   #durable: Promise<void> = Promise.resolve();
   guest: SimGuest | undefined;
@@ -33,7 +33,7 @@ export class SimAttachedGuest implements Readonly<GuestTakeoverOptions<SimRecept
     return this.#durable;
   }
 
-  /** Clients of the simulation ask again: what came in before the takeover need not be kept. */
+  /** Simulated clients retry, so input from before the takeover need not be retained. */
   keepInput(): void {
     return undefined;
   }

@@ -1,13 +1,13 @@
 /**
- * What must hold, whatever happens. The checks know everything: both hosts, the record, what the outside has seen.
+ * Invariant checks of the simulation. They see both hosts, the record and all externally visible output.
  *
- * - At most one gate lets output pass freely, and only while the record names its node and says Stale.
- * - Whatever has left is part of the past of everything that leaves later and of every guest that starts later; after the
- *   loss of both memories at least every answered request is, unless what was lost with them had acknowledged what its disk
- *   had not written yet. One fault alone never costs a protected guest its memory.
- * - The standby equals the primary at every epoch it holds, and at the takeover.
- * - Terms and epochs never go back; no term is activated twice; each term has one owner.
- * - A conflict of generations is reported only after the quorum's store was lost, and then the newer replica is not overwritten.
+ * - At most one gate is open, and only while the record names its node and is Stale.
+ * - Released output is in the history of all later output and of every guest that starts later. After the loss of both
+ *   memories this still holds for completed requests, unless a lost side had acknowledged writes that were not yet on
+ *   its disk. A single fault never costs a protected guest its memory.
+ * - The standby equals the primary at every committed epoch, and at the takeover.
+ * - Terms and epochs never decrease; no term is activated twice; each term has one owner.
+ * - A generation conflict is reported only after the quorum's store was lost, and then the newer replica is not overwritten.
  */
 import { type SyncBasis } from "../../src/replication/core/messages.ts";
 import { type QuorumRecord } from "../../src/replication/core/quorum-record.ts";
@@ -29,12 +29,12 @@ type Snapshot = {
   readonly disk: readonly Cell[];
 };
 
-/** What happened, for the summary of many runs. */
+/** Event counts for the summary of many runs. */
 export type Counts = {
   takeovers: number;
   switchovers: number;
   coldBoots: number;
-  /** Boots from a disk that had not written all it was given when its host or engine died: only after a second fault. */
+  /** Boots from a disk that lost pending writes when its host or engine died; possible only after a second fault. */
   lossyBoots: number;
   epochs: number;
   releases: number;
@@ -62,9 +62,9 @@ export class Checks {
   staleNode: NodeName | undefined;
   #wasStoreLost = false;
   readonly #world: World;
-  /** The newest entry that anybody outside has seen. */
+  /** The latest externally visible entry. */
   #seen: History | undefined;
-  /** The newest request of which anybody outside has the reply. */
+  /** The latest request whose reply is externally visible. */
   #answered: History | undefined;
   readonly #captured = new Map<string, Snapshot>();
   readonly #committed = new Map<string, Snapshot>();
@@ -74,21 +74,20 @@ export class Checks {
   readonly #torn = new Set<NodeName>();
   readonly #forgiven = new Set<History>();
   #record: QuorumRecord | undefined;
-  /** What went wrong first. */
   #broken: unknown;
 
   constructor(world: World) {
     this.#world = world;
   }
 
-  /** Ends the run at the end of the event at hand, also where whoever is called here takes the error for one of its own. */
+  /** Ends the run after the current event, even if the code under test catches the error. */
   fail(says: string): never {
     const violation = new SimViolation(says);
     this.#broken ??= violation;
     throw violation;
   }
 
-  /** For work that is done where nobody waits for an error. */
+  /** Records errors of work whose caller would not propagate them. */
   guard(work: () => void): void {
     try {
       work();
@@ -156,7 +155,7 @@ export class Checks {
     this.#record = record;
   }
 
-  /** After every event and all that followed from it. */
+  /** Runs after every event and its consequences. */
   afterEvent(): void {
     if (this.#broken !== undefined) {
       throw this.#broken as Error;
@@ -184,7 +183,7 @@ export class Checks {
     this.expect(other?.isAlive !== true || other.mode !== "open", "output passes freely at both hosts");
   }
 
-  /** A packet leaves for the outside. */
+  /** Checks a packet that becomes externally visible. */
   noteExposed(host: SimHost, { entry, reply }: Packet): void {
     const seen = this.#seen;
     if (reply && entry.index >= (this.#answered?.index ?? 0)) {
@@ -203,13 +202,13 @@ export class Checks {
     if (other?.isAlive === true && !other.isIncoming && other.term > (host.guest?.term ?? 0)) {
       this.expect(
         hasLived(other.head, entry),
-        `${host.node} shows what the guest of the newer term has not lived through`,
+        `${host.node} exposes output that is not in the history of the newer term's guest`,
       );
     }
     this.counts.releases += 1;
   }
 
-  /** A guest begins to run that did not before. */
+  /** Checks a guest that starts running. */
   noteStart(host: SimHost, guest: SimGuest, how: "boot" | "takeover" | "bootOfStandby"): void {
     if (host.node === this.staleNode) {
       return;
@@ -236,10 +235,10 @@ export class Checks {
     this.#noteBoot(host, guest);
   }
 
-  /** HighAvailability: the guest loses its memory and nothing that it was told is on its disk. */
+  /** HighAvailability: the guest loses its memory, but no completed write. */
   #noteBootOfStandby(host: SimHost, guest: SimGuest): void {
     const answered = this.#answered;
-    this.expect(isDiskWhole(host.disk.cells), `${host.node} boots from a disk that was never whole`);
+    this.expect(isDiskWhole(host.disk.cells), `${host.node} boots from a disk that was never consistent`);
     this.expect(
       answered === undefined || hasLived(guest.head, answered),
       `${host.node} boots from a disk that lacks answered requests`,
@@ -253,7 +252,7 @@ export class Checks {
     this.expect(isAllowed, `one fault cost a protected guest its memory: ${host.node} boots`);
   }
 
-  /** Nothing that leaves a FaultTolerant guest tells of what is not held; of another's, only an answer says that a write is done. */
+  /** In FaultTolerant all output implies replicated writes; in HighAvailability only a reply does. */
   get #lastOnDisk(): History | undefined {
     return this.#world.mayLoseMemory ? this.#answered : this.#seen?.lastRequest;
   }
@@ -262,7 +261,7 @@ export class Checks {
     const answered = this.#lastOnDisk;
     this.#expectMemoryLost(host);
     const isTorn = this.#torn.has(host.node);
-    this.expect(isTorn || isDiskWhole(host.disk.cells), `${host.node} boots from a disk that was never whole`);
+    this.expect(isTorn || isDiskWhole(host.disk.cells), `${host.node} boots from a disk that was never consistent`);
     this.expect(this.#record?.peerState === "Stale", `${host.node} boots although the other side may take over`);
     this.counts.coldBoots += answered === undefined ? 0 : 1;
     const keepsAll = answered === undefined || hasLived(guest.head, answered);
@@ -286,7 +285,7 @@ export class Checks {
     this.#seen = guest.head?.before;
   }
 
-  /** Power, or the engine, was lost before everything that this disk was given had been written. */
+  /** Records that power or the engine was lost while this disk had pending writes. */
   noteTornDisk(node: NodeName): void {
     this.#torn.add(node);
   }

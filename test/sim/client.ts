@@ -1,6 +1,6 @@
 /**
- * A client outside: sends numbered requests, up to a few ahead, again when no reply comes, and takes replies in order. Its
- * network loses, repeats, delays and reorders.
+ * Simulated external client: sends numbered requests within a small window, retransmits them, and accepts replies in
+ * order. Its network loses, duplicates, delays and reorders packets.
  */
 import { type Packet } from "./guest.ts";
 import { type History } from "./history.ts";
@@ -13,9 +13,9 @@ const RETRANSMIT_MS = 200;
 const OUTAGE_MS_MAX = 6_000;
 
 export class SimClient {
-  /** Replies taken, in order, each once. */
+  /** The number of distinct replies accepted in order. */
   taken = 0;
-  /** The longest time without a new reply around a fault that struck a protected pair alone. */
+  /** The longest gap between replies around a single fault in a protected pair. */
   outageMs = 0;
   #progressMs = 0;
   #sent = 0;
@@ -42,7 +42,7 @@ export class SimClient {
     });
   }
 
-  /** Without progress for a while everything that is unanswered goes out again, as TCP does it. */
+  /** Retransmits all pending requests after a period without progress, as TCP does. */
   #watch(takenBefore: number, waitMs: number): void {
     this.#world.clock.after(waitMs, () => {
       if (this.taken === takenBefore) {
@@ -109,7 +109,7 @@ export class SimClient {
     }
   }
 
-  /** After a restart from a disk that may lack the newest: what the guest no longer knows is asked again. */
+  /** Rewinds after a boot from a disk that may have lost writes, so that the lost requests are sent again. */
   forgetAfter(request: number): void {
     for (const known of [...this.#replies.keys()]) {
       if (known > request) {

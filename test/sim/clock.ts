@@ -1,4 +1,4 @@
-/** Virtual time: a queue of things to come, carried out in order of time and, at one time, in order of their planning. */
+/** Virtual clock: an event queue ordered by time, and then by order of scheduling. */
 
 export type Planned = { readonly atMs: number; readonly order: number; readonly run: () => void; isCancelled: boolean };
 
@@ -18,7 +18,7 @@ export class Clock {
     return planned;
   }
 
-  /** Carries out the next thing; false when there is none. */
+  /** Runs the next task; returns false if there is none. */
   step(): boolean {
     for (let next = this.#pop(); next !== undefined; next = this.#pop()) {
       if (!next.isCancelled) {

@@ -1,8 +1,7 @@
 /**
- * An engine process of the simulation. Whatever of its shell decides anything is src/replication/engine's own:
- * the loop that runs the protocol
- * machine, its timers, heartbeats, sessions, the talk with the quorum, the lease of the output and the takeover. What they work on
- * is played: QEMU and its disks (guest.ts, attached-guest.ts), copies and epochs (replication.ts), the network (links.ts).
+ * Simulated engine process. All decision logic is production code from src/replication/engine: the state machine loop,
+ * timers, heartbeats, sessions, quorum requests, the output lease and the takeover. QEMU and its disks (guest.ts,
+ * attached-guest.ts), copies and epochs (replication.ts) and the network (links.ts) are fakes.
  */
 import { GuestOutput } from "../../src/replication/engine/guest/guest-output.ts";
 import { linkOf } from "../../src/replication/engine/guest/side-predicates.ts";
@@ -96,7 +95,7 @@ export class SimEngine {
 
   readonly #readSide = (): Side => this.#machine.side;
 
-  /** Whatever asked for it goes on after a violation; the run ends there all the same. */
+  /** The caller continues after a violation, but the run still ends. */
   readonly post = (event: SideEvent): void => {
     if (!this.#process.isDead) {
       this.#world.checks.guard(() => {
@@ -291,7 +290,7 @@ export class SimEngine {
     });
   }
 
-  /** A person makes this side the owner. */
+  /** Makes this side the owner by a manual override. */
   force(): void {
     void this.#takeover.force({ who: "admin", why: "the quorum was lost", at: "now", term: 0 });
   }
@@ -314,7 +313,6 @@ export class SimEngine {
     this.#leave(true);
   }
 
-  /** The host is gone. */
   vanish(): void {
     this.#leave(false);
   }
@@ -332,7 +330,7 @@ export class SimEngine {
     this.#world.log(() => `${this.#host.node}: exits, ${reason}: ${message}`);
     this.#timers.stopAll();
     if (this.#attached.guest?.mode === "leased") {
-      this.#output.hold(); // Before writes are answered that the standby may lack.
+      this.#output.hold(); // Must precede the completion of writes that the standby may not have.
     }
     this.#sessions.replication?.end(0);
     this.#links.close();
@@ -349,7 +347,7 @@ export class SimEngine {
     return { ...silentLog, info: say, warn: say, error: say };
   }
 
-  // What its agent, its host and the network tell it.
+  // Events from the agent, the host and the network.
 
   /** The assignment has changed. */
   followMode(): void {
@@ -359,7 +357,7 @@ export class SimEngine {
     }
   }
 
-  /** One that has waited ever since it was started will do. */
+  /** Reuses a QEMU that has been waiting since its start. */
   #startGuest(as: "primary" | "standby"): void {
     const { guest, isWaiting } = this.#attached;
     if (as === "standby" && isWaiting && guest !== undefined) {
@@ -379,7 +377,7 @@ export class SimEngine {
     this.post({ tag: "guestReady", shape: SHAPE, holds });
   }
 
-  /** The QEMU that was asked for is there. */
+  /** Attaches the requested QEMU. */
   takeGuest(guest: SimGuest): void {
     if (this.#isWantedAs === undefined) {
       return;
@@ -403,7 +401,7 @@ export class SimEngine {
     guest?.kill();
   }
 
-  /** Somebody dialled this side. */
+  /** Accepts an incoming connection. */
   takeLink(link: LinkName, endpoint: Endpoint): void {
     this.#links.take(link, endpoint);
   }

@@ -1,7 +1,7 @@
 /**
- * What goes wrong: a plan drawn from the seed. Some plans wait for protection after each fault, others do not. Some faults come
- * at a moment, some at a step of the protocol: just before or
- * after a side performs a certain effect. Every lasting fault heals; when the plan is over everything is healed.
+ * Fault injection, following a plan drawn from the seed. Some plans wait for protection after each fault. A fault
+ * occurs either at a given time, or just before or after a side runs a given effect. Every lasting fault heals, at the
+ * latest when the plan ends.
  */
 import { type Effect } from "../../src/replication/core/side-state.ts";
 import { type SimHost } from "./host.ts";
@@ -35,7 +35,7 @@ export type FaultName =
   | "quorumMoved"
   | "guestShutDown";
 
-/** Name and how often it is drawn compared to the others. */
+/** The relative probability of each fault. */
 const WEIGHTS: readonly (readonly [FaultName, number])[] = [
   ["engineKilled", 14],
   ["qemuKilled", 12],
@@ -65,7 +65,7 @@ const WEIGHTS: readonly (readonly [FaultName, number])[] = [
 ];
 const WEIGHT_SUM = WEIGHTS.reduce((sum, [, weight]) => sum + weight, 0);
 
-/** Steps of the protocol at which a fault is worth most. */
+/** The protocol steps at which a fault is most likely to expose a bug. */
 const STEPS = [
   "declareInSync",
   "runAlone",
@@ -120,7 +120,7 @@ export class Faults {
     this.#world = world;
   }
 
-  /** A plan that waits for protection after each fault, or two that come together: every fault meets a protected pair. */
+  /** Plans single or double faults that each hit a protected pair. */
   planPatiently(left: number): void {
     const { random, clock } = this.#world;
     clock.after(30 + random.below(400), () => {
@@ -151,7 +151,7 @@ export class Faults {
         this.#drawTrigger(fault, startMs);
         continue;
       }
-      // Faults like company: half of them come soon after another.
+      // Faults are correlated: half of them closely follow another.
       const atMs = random.chance(0.5) ? burstMs + random.below(800) : startMs + random.below(endMs - startMs);
       burstMs = atMs;
       clock.after(Math.min(atMs, endMs) - clock.nowMs, () => {
@@ -215,7 +215,7 @@ export class Faults {
     }
   }
 
-  /** `givenMs`: how long it lasts, if it does, instead of what chance says. */
+  /** `givenMs` overrides the random duration of a lasting fault. */
   apply(fault: FaultName, node: NodeName, givenMs?: number): void {
     if (this.#isOver) {
       return;
@@ -229,7 +229,7 @@ export class Faults {
     this.#strike(fault, this.#world.hosts[node], lastsMs);
   }
 
-  /** Whether exactly one fault came after that moment, none had for a second before, and it struck a protected pair. */
+  /** Returns true if exactly one fault has hit a protected pair since that time, with none in the second before. */
   hasStruckAloneSince(sinceMs: number): boolean {
     const { sinceProtected } = this;
     return sinceProtected === 1 && this.#lastMs >= sinceMs && this.#beforeLastMs < sinceMs - CALM_MS;
@@ -344,7 +344,7 @@ export class Faults {
     return LINKS[this.#world.random.below(LINKS.length)] ?? "one";
   }
 
-  /** By who sends. */
+  /** Lists link directions by sender. */
   #listWays(links: readonly LinkName[], from: readonly NodeName[]): readonly Way[] {
     return links.flatMap((link) => from.map((node) => this.#world.way(link, node)));
   }
@@ -399,7 +399,7 @@ export class Faults {
     });
   }
 
-  /** Everything heals now, and nothing breaks any more. */
+  /** Heals all faults and stops injecting new ones. */
   end(): void {
     this.#isOver = true;
     this.#triggers = [];

@@ -1,8 +1,8 @@
 /**
- * A QEMU with its guest, the shim before its network card, and the disk of its host.
+ * Simulated QEMU with its guest, the shim in front of its NIC, and the host's disk.
  *
- * The guest answers numbered requests, each after a synced disk write, and does things on its own (ticks). It accepts requests
- * in order only and repeats a reply when a request comes again, as TCP would.
+ * The guest replies to numbered requests, each after a synced disk write, and has background activity (ticks). Like
+ * TCP, it accepts requests only in order and repeats the reply to a duplicate.
  */
 import { type Gate } from "../../src/replication/engine/guest/guest-output.ts";
 import { type OutputMode } from "../../src/replication/core/assignment.ts";
@@ -23,7 +23,7 @@ import {
 import { type Planned } from "./clock.ts";
 
 export type Packet = { readonly entry: History; readonly reply: boolean };
-/** Who mirrors the guest's writes; gone with its engine. */
+/** The mirror of the guest's writes; it disappears with its engine. */
 export type GuestWatcher = {
   readonly onWrite: (block: number) => void;
   readonly onOutput: () => void;
@@ -31,7 +31,7 @@ export type GuestWatcher = {
   readonly whenAcknowledged?: (then: () => void) => void;
 };
 
-/** An image file: what is in it, and what would still be in it after a loss of power. */
+/** An image file: its current content, and the content that would survive a power loss. */
 export class SimDisk {
   readonly cells: Cell[] = new Array<Cell>(DISK_BLOCKS).fill(undefined);
   readonly durable: Cell[] = new Array<Cell>(DISK_BLOCKS).fill(undefined);
@@ -53,7 +53,7 @@ export class SimDisk {
     });
   }
 
-  /** What a file system's own repair does: the newest request that is whole counts. */
+  /** Simulates file system recovery to the latest complete request. */
   repair(): void {
     let at = this.cells[0];
     for (let count = 1; count < DISK_BLOCKS && at !== undefined; count += 1) {
@@ -83,11 +83,11 @@ export class SimGuest implements Gate {
   isIncoming: boolean;
   isRunning = false;
   #leasedUntilMs = 0;
-  /** Until then QEMU looks for a mirror that went away with its engine. */
+  /** Until then QEMU tries to reconnect to a mirror that disappeared with its engine. */
   #writesWaitUntilMs = 0;
-  /** Answers that came while the guest stood still. */
+  /** Write completions that arrived while the guest was paused. */
   #late: (() => void)[] = [];
-  /** Under which it was booted or took over. */
+  /** The term in which it booted or took over. */
   term = 0;
   watcher: GuestWatcher | undefined;
   readonly held: Packet[] = [];
@@ -111,7 +111,7 @@ export class SimGuest implements Gate {
     }
   }
 
-  /** Whether what it says now is heard. */
+  /** True if its output currently reaches clients. */
   get isSeen(): boolean {
     return this.isAlive && this.isRunning && (this.#mode === "open" || this.#isLeased);
   }
@@ -124,7 +124,7 @@ export class SimGuest implements Gate {
     return this.ram[0];
   }
 
-  /** From the disk alone. */
+  /** Boots from the disk alone. */
   #boot(): void {
     const { disk } = this.#host;
     this.ram.fill(undefined);
@@ -149,7 +149,7 @@ export class SimGuest implements Gate {
     this.#tick();
   }
 
-  /** Its engine is gone; `answers` are those of writes that were under way. */
+  /** Detaches from a dead engine; `answers` belong to the writes that were in flight. */
   loseWatcher(answers: readonly (() => void)[], waitMs: number): void {
     this.watcher = undefined;
     if (this.#mode === "leased") {
@@ -160,7 +160,7 @@ export class SimGuest implements Gate {
     });
   }
 
-  /** A standby of a session without memory is switched on. */
+  /** Boots the standby of a session without memory. */
   bootHere(): void {
     this.isIncoming = false;
     this.#boot();
@@ -204,8 +204,8 @@ export class SimGuest implements Gate {
     this.isIncoming = false;
     const { disk } = this.#host;
     this.#world.checks.expect(device === this.head, "the device state and the memory of a takeover are of two epochs");
-    this.#world.checks.expect(isRamWhole(this.ram), "a takeover starts from memory that was never whole");
-    this.#world.checks.expect(isDiskWhole(disk.cells), "a takeover starts from a disk that was never whole");
+    this.#world.checks.expect(isRamWhole(this.ram), "a takeover starts from memory that was never consistent");
+    this.#world.checks.expect(isDiskWhole(disk.cells), "a takeover starts from a disk that was never consistent");
     this.#world.checks.expect(
       disk.cells[0] === this.head?.lastRequest,
       "the disk and the memory of a takeover are of two epochs",
@@ -239,7 +239,7 @@ export class SimGuest implements Gate {
     if (request <= known) {
       const entry = findRequest(this.head, request);
       if (entry !== undefined) {
-        // Not sooner than the first time: its write may still be under way.
+        // The repeated reply must wait too, because its write may still be in flight.
         this.#whenWritten(() => {
           this.#emit({ entry, reply: true });
         });
@@ -310,7 +310,7 @@ export class SimGuest implements Gate {
     }
   }
 
-  // As the gate of a real guest has it (platform/memory/output-gate.ts).
+  // The interface of a real guest's gate (platform/memory/output-gate.ts).
 
   get mode(): OutputMode {
     return this.#mode;

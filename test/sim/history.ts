@@ -1,9 +1,9 @@
 /**
- * What a guest has gone through: one entry for each thing it did, linked to the one before. A reply carries the entry that
- * made it, so whoever saw the reply can tell whether a guest that runs later has lived through the same.
+ * A simulated guest's execution history: a linked list with one entry per action. A reply carries its entry, so a check
+ * can verify that any later guest has the same history.
  *
- * Memory and disk of a simulated guest hold entries too: entry N writes page 0 (the newest entry) and one other page in turn;
- * entries that answer a request also write the disk in this way. So a page that a copy forgot shows at once.
+ * Memory and disk also hold entries: entry N writes page 0 (the latest entry) and one other page in rotation, and
+ * request entries write the disk likewise. A page that a copy missed is therefore detected immediately.
  */
 export type History = {
   readonly index: number;
@@ -34,7 +34,7 @@ export function addHistory(before: History | undefined, kind: History["kind"]): 
   return entry;
 }
 
-/** Whether `entry` is part of the past of `head`. */
+/** Returns true if `entry` is `head` or one of its ancestors. */
 export function hasLived(head: History | undefined, entry: History): boolean {
   let at = head;
   while (at !== undefined && at.index > entry.index) {
@@ -59,7 +59,7 @@ export function blockOf(entry: History): number {
   return 1 + (entry.request % (DISK_BLOCKS - 1));
 }
 
-/** Whether the disk is what a guest with its newest request would have written: nothing lost, nothing torn. */
+/** Returns true if the disk matches its latest request, with no lost or torn writes. */
 export function isDiskWhole(disk: readonly Cell[]): boolean {
   let at = disk[0];
   for (let count = 1; count < DISK_BLOCKS && at !== undefined; count += 1) {

@@ -1,5 +1,5 @@
 /**
- * A host: power, its disk, the agent with its rules for restarting engines, the QEMU of the guest, the ways to quorum and clients.
+ * Simulated host: power, disk, the agent's restart policy, the guest's QEMU, and the network paths to quorum and clients.
  */
 import { decideRestart, freshHistory, type RestartHistory } from "../../src/replication/core/engine-restart.ts";
 import { type Generation } from "../../src/replication/core/generation.ts";
@@ -16,7 +16,7 @@ export class SimHost {
   readonly disk = new SimDisk();
   readonly quorumPath = { to: true, from: true };
   readonly clientPath = { to: true, from: true };
-  /** How long a second of this host's clock takes. */
+  /** The real duration of one second of this host's clock. */
   readonly clockRate: number;
   readonly trace: string[] | undefined;
   /** Stored with the disk. */
@@ -27,14 +27,14 @@ export class SimHost {
   slowDiskMs = 0;
   engine: SimEngine | undefined;
   guest: SimGuest | undefined;
-  /** What an engine has left to the next, of this very QEMU. */
+  /** The position that an engine saved for its successor, valid only for the same QEMU. */
   kept: { readonly guest: SimGuest | undefined; readonly holding: Holding } | undefined;
-  /** The guest switched itself off: nothing starts by itself. */
+  /** The guest shut itself down, so nothing is restarted. */
   isAtRest = false;
   readonly #world: World;
   #isDraining = false;
   #history: RestartHistory = freshHistory;
-  /** Counts lives of the agent; what an earlier one planned is void. */
+  /** Incremented when the agent starts or stops, which invalidates its scheduled work. */
   #agentLife = 0;
   #writes: (readonly [number, Cell])[] = [];
   #isWriting = false;
@@ -101,7 +101,7 @@ export class SimHost {
     this.#startEngine(decision.afterMs);
   }
 
-  /** The agent is asked to stop: its engine hands over if it can, and the agent leaves. */
+  /** Stops the agent gracefully: its engine hands over if it can. */
   drain(downMs: number): void {
     const { engine } = this;
     if (!this.isAgentUp || engine === undefined) {
@@ -181,7 +181,7 @@ export class SimHost {
     });
   }
 
-  /** It is told once. */
+  /** Returns the saved position only once. */
   takeHolding(guest: SimGuest): Holding | null {
     const { kept } = this;
     this.kept = undefined;
@@ -208,7 +208,7 @@ export class SimHost {
     return this.slowDiskMs > 0 ? this.#world.random.below(this.slowDiskMs) : 0;
   }
 
-  /** The standby's writes: in order, each in its time; durable only after a sync. */
+  /** Queues a standby write. Writes are ordered, and durable only after a sync. */
   writeLater(block: number, cell: Cell): void {
     this.#writes.push([block, cell]);
     this.#writeNext();
@@ -238,7 +238,7 @@ export class SimHost {
     });
   }
 
-  /** What the disk will hold once everything given has been written. */
+  /** Returns the disk's content after all queued writes. */
   diskToBe(): readonly Cell[] {
     const cells = [...this.disk.cells];
     this.#writes.forEach(([block, cell]) => {
@@ -255,7 +255,7 @@ export class SimHost {
     }
   }
 
-  /** What an engine had not written yet dies with it. */
+  /** Drops the queued writes of a dead engine. */
   dropWrites(): void {
     if (this.#writes.length > 0) {
       this.#world.checks.noteTornDisk(this.node);
@@ -268,7 +268,7 @@ export class SimHost {
     });
   }
 
-  /** What is in the kernel's cache goes to the disk, whatever becomes of the process that asked for it. */
+  /** Flushes the page cache, even if the requesting process dies. */
   syncLater(then: () => void): void {
     const { guest } = this;
     this.#world.clock.after(20 + this.diskDelayMs(), () => {

@@ -1,6 +1,5 @@
 /**
- * The links of a simulated engine: connections as links.ts keeps them, over a network that is played (network.ts). The
- * heartbeats, and the pauses before a link is dialled again, are the real ones.
+ * Links of a simulated engine, over the fake network of network.ts. Heartbeats and reconnect backoff are production code.
  */
 import { type HeartbeatLimits, Heartbeats } from "../../src/replication/engine/session/heartbeats.ts";
 import { DIAL_TIMING, planPauseMs } from "../../src/replication/engine/session/peer-links.ts";
@@ -26,7 +25,7 @@ export class SimLinks {
   readonly #heartbeats: Heartbeats;
   readonly #endpoints = new Map<LinkName, Endpoint>();
   #openAs: "dial" | "listen" | undefined;
-  /** Counts the times that dialling has begun; what an earlier one planned is void. */
+  /** Incremented whenever the links are reopened, which invalidates earlier dial attempts. */
   #round = 0;
 
   constructor(options: SimLinksOptions) {
@@ -95,7 +94,7 @@ export class SimLinks {
     }
   }
 
-  /** The process is dead: the kernel ends its connections; that of a host without power says nothing. */
+  /** The process is dead: the kernel closes its connections, unless the host has lost power. */
   leave(hasPower: boolean): void {
     for (const endpoint of this.#endpoints.values()) {
       if (hasPower) {

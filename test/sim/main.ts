@@ -1,11 +1,11 @@
 /**
- * Runs simulations. Each seed is the life of a pair (world.ts), that of its recovery points (point-world.ts), and the
- * switch of a live protection (switch-life.ts).
+ * Runs simulations. Each seed simulates a pair (world.ts), its recovery points (point-world.ts), and the
+ * cutover of a live protection (switch-life.ts).
  *
  * usage: node test/sim/main.ts --seed N                              one run, with a log to read
  *        node test/sim/main.ts --seeds N [--from M] [--workers W]    many; prints the first failing seeds and how to replay
  *
- * Exit status 1 when a run violates what must hold.
+ * Exit status 1 when a run violates an invariant.
  */
 import { isMainThread, parentPort, Worker, workerData } from "node:worker_threads";
 import { parseArgs } from "node:util";
@@ -30,7 +30,7 @@ type Range = { readonly from: number; readonly count: number };
 /** Each kind of loss of the quorum's store comes once in this many seeds. */
 const QUORUM_LOSS_PERIOD = 200;
 
-/** Two of three seeds are of FaultTolerant alone; of the others half are of HighAvailability, half of both in turn. */
+/** Two thirds of the seeds use FaultTolerant, one sixth HighAvailability, and one sixth alternate between both. */
 function worldOf(seed: number, options: WorldOptions = {}): World {
   const isHighlyAvailable = seed % 3 === 0;
   const mode = isHighlyAvailable ? "HighAvailability" : "FaultTolerant";
@@ -85,7 +85,7 @@ function addOutcome(totals: Totals, outcome: Outcome): void {
   }
 }
 
-/** Batches go to whoever is free. */
+/** Distributes batches to idle workers. */
 async function runMany(seeds: number, from: number, workersCount: number): Promise<readonly Batch[]> {
   const batches: Batch[] = [];
   let next = from;
@@ -145,7 +145,7 @@ function report(batches: readonly Batch[], seconds: number): number {
   );
   const points = batches.flatMap((batch) => batch.points);
   const sum = (key: keyof PointWorld["counts"]): number => points.reduce((all, counts) => all + counts[key], 0);
-  print(`  ${sum("points")} recovery points through ${sum("faults")} faults of pair, line and vault;`);
+  print(`  ${sum("points")} recovery points through ${sum("faults")} faults of pair, WAN link and vault;`);
   print(`  ${sum("Refused")} couriers refused for their term, ${sum("Superseded")} told that the guest runs elsewhere`);
   print(`  ${describeSwitches(batches.flatMap((batch) => batch.switches))}`);
   print(failed.length === 0 ? "all hold" : `${failed.length} seeds FAILED`);

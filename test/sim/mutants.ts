@@ -1,4 +1,6 @@
-/** Rules broken on purpose, one at a time. The simulator must find every one of them; what it cannot find it does not check. */
+/**
+ * Mutants, each with one rule broken on purpose. The simulator must detect every one, which shows that it checks that rule.
+ */
 import { decideQuorumRequest } from "../../src/replication/core/quorum-record.ts";
 import { step } from "../../src/replication/core/side.ts";
 import { type Effect, type Side, type SideEvent, type Step } from "../../src/replication/core/side-state.ts";
@@ -28,14 +30,14 @@ export const mutants: Readonly<Record<string, Rules>> = {
     decide: (record, request) =>
       decideQuorumRequest(record === undefined ? record : { ...record, peerState: "InSync" }, request),
   },
-  "the quorum does not look at the version": {
+  "the quorum does not check the version": {
     ...PRODUCTION,
     decide: (record, request) => decideQuorumRequest(record, { ...request, expectedVersion: record?.version ?? 0 }),
   },
-  "no answer counts as leave to take over": withStep((side, event) =>
+  "no response counts as permission to take over": withStep((side, event) =>
     step(side, pretendGranted(side, event, "takeOver")),
   ),
-  "no answer counts as leave to run alone": withStep((side, event) =>
+  "no response counts as permission to run alone": withStep((side, event) =>
     step(side, pretendGranted(side, event, "runAlone")),
   ),
   "output leaves with the capture, not with the acknowledgement": withStep((side, event) => {
@@ -107,9 +109,9 @@ export const mutants: Readonly<Record<string, Rules>> = {
   }),
 };
 
-/** In a pair of HighAvailability. */
+/** Mutants for a HighAvailability pair. */
 export const highAvailabilityMutants: Readonly<Record<string, Rules>> = {
-  "a write is answered before the standby has it": withStep((side, event) => {
+  "a write completes before the standby has it": withStep((side, event) => {
     const stepped = step(side, event);
     const release: Effect[] = event.tag === "captured" ? [{ tag: "releaseOutput", throughEpoch: event.epoch }] : [];
     return { ...stepped, effects: [...stepped.effects, ...release] };
@@ -118,27 +120,27 @@ export const highAvailabilityMutants: Readonly<Record<string, Rules>> = {
     const { effects, ...stepped } = step(side, event);
     return { ...stepped, effects: effects.map((effect) => (effect.tag === "leaseOutput" ? openOutput : effect)) };
   }),
-  "a guest goes on before the quorum has spoken": withStep((side, event) => {
+  "a guest resumes before the quorum has responded": withStep((side, event) => {
     const stepped = step(side, event);
     const isLost = side.state.tag === "protected" && stepped.side.state.tag === "arbitrating";
     return isLost ? { ...stepped, effects: [...stepped.effects, { tag: "resumeGuest" }, openOutput] } : stepped;
   }),
-  "a standby believes the news of a death, whichever session it ended": withStep((side, event) => {
+  "a standby accepts guestDied from any session": withStep((side, event) => {
     const { tag, epoch } = event.tag === "received" && event.message.tag === "guestDied" ? event.message : {};
     return step(side, tag === undefined ? event : ({ ...event, message: { tag, epoch } } as SideEvent));
   }),
 };
 
 /**
- * For rules that matter only when faults meet in one way, what has to go wrong; seeds vary the rest. The simulator finds these
- * by chance as well, one in a few thousand seeds.
+ * Fault plans for mutants that only one combination of faults exposes; seeds vary the rest. Random plans also find
+ * these, once in a few thousand seeds.
  */
 export const plans: Readonly<Record<string, (world: World) => void>> = {
   "a new engine believes a record that says Stale": ({ quorum, faults }) => {
     quorum.slowMs = 2_000;
     faults.arm({ step: "declareInSync", when: "after", fault: "engineKilled", at: "here", delayMs: 5, skips: 0 });
   },
-  "no answer counts as leave to take over": (world) => {
+  "no response counts as permission to take over": (world) => {
     whenProtected(world, () => {
       cutFromQuorum(world, "a", "to");
       world.faults.arm({ step: "takeOver", when: "before", fault: "quorumCut", at: "here", delayMs: 0, skips: 0 });
@@ -154,7 +156,7 @@ export const plans: Readonly<Record<string, (world: World) => void>> = {
         return;
       }
       const { session } = state;
-      // The primary cannot ask, so it syncs again over the other link while the record still says InSync.
+      // The primary cannot reach the quorum, so it syncs again over the other link while the record still says InSync.
       cutFromQuorum(world, "a", "to");
       const delayMs = 10 + random.below(80);
       faults.arm({ step: "beginSync", when: "after", fault: "powerLost", at: "here", delayMs, skips: 0 });
@@ -165,9 +167,9 @@ export const plans: Readonly<Record<string, (world: World) => void>> = {
   },
 };
 
-/** The same in a pair of HighAvailability. */
+/** Fault plans for a HighAvailability pair. */
 export const highAvailabilityPlans: typeof plans = {
-  "a standby believes the news of a death, whichever session it ended": (world) => {
+  "a standby accepts guestDied from any session": (world) => {
     whenProtected(world, () => {
       const { engine } = world.hosts.a;
       const { state } = engine?.side ?? {};
@@ -182,7 +184,9 @@ export const highAvailabilityPlans: typeof plans = {
   },
 };
 
-/** QEMU dies while the quorum knows of no standby; the link keeps the news back until the next engine is in sync over the other. */
+/**
+ * Kills QEMU while the standby is Stale. A cut link delays guestDied until the next engine is in sync over the other link.
+ */
 function killWhileSyncing(world: World): void {
   const state = world.hosts.a.engine?.side.state;
   if (state?.tag !== "syncing") {

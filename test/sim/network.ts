@@ -1,8 +1,8 @@
 /**
- * The replication links between the two hosts: connections that keep their order, stall while a way is cut, and break.
+ * Simulated replication network: ordered connections that stall while a direction is cut, and can break.
  *
- * A connection has two lanes each way, as FrameConnection has: what is urgent may overtake the rest. Loss shows as delay, the
- * way TCP shows it. A process that dies closes its connections; a host that loses power says nothing.
+ * Like FrameConnection, a connection has two lanes per direction, and urgent frames may overtake the rest. Packet loss
+ * appears as delay, as with TCP. A dying process closes its connections; a host that loses power does not.
  */
 import { type Message } from "../../src/replication/core/messages.ts";
 import { type LostBy } from "../../src/replication/core/side-state.ts";
@@ -33,11 +33,11 @@ export function peerOf(node: NodeName): NodeName {
   return node === "a" ? "b" : "a";
 }
 
-/** Every direction of a link by itself: `isCut`, and how slow. */
+/** One direction of a link. */
 export class Way {
   isCut = false;
   slowMs = 0;
-  /** Of the distance between the sites. */
+  /** One-way delay due to the distance between the sites. */
   readonly distanceMs: number;
   /** Chance that a frame is lost on the way and sent again by TCP. */
   loss = 0.002;
@@ -48,8 +48,8 @@ export class Way {
 }
 
 /**
- * One end of a connection, as an engine has it. `close` ends it in good order: nothing can be sent any more, and what was sent
- * before still arrives, but frames still come in until the end is done.
+ * An engine's end of a connection. `close` is graceful: it stops sending, but earlier frames are still delivered, and
+ * frames are received until the close completes.
  */
 export class Endpoint {
   readonly node: NodeName;
@@ -67,7 +67,7 @@ export class Endpoint {
     this.link = link;
   }
 
-  /** Frames that came before there was somebody to take them come now. */
+  /** Attaches the receiver and delivers the frames that arrived earlier. */
   attach(take: (frame: Frame) => void, whenClosed: (by: LostBy) => void): void {
     this.#take = take;
     this.#whenClosed = whenClosed;
@@ -97,7 +97,7 @@ export class Endpoint {
     }
   }
 
-  /** The process threw it away or died: the kernel tells the other end. */
+  /** The process destroyed it or died: the kernel notifies the other end. */
   destroy(): void {
     if (this.isOpen) {
       this.isOpen = false;
@@ -107,7 +107,7 @@ export class Endpoint {
     }
   }
 
-  /** Its owner gives it up and hears of it at once. */
+  /** Destroys the connection and notifies its owner immediately. */
   abandon(by: LostBy): void {
     if (this.isOpen) {
       this.destroy();
@@ -115,7 +115,7 @@ export class Endpoint {
     }
   }
 
-  /** The host is gone: nobody says so. */
+  /** Closes without notifying either end. */
   vanish(): void {
     this.isOpen = false;
   }
@@ -128,7 +128,7 @@ export class Endpoint {
     }
   }
 
-  /** It is over, and its owner hears of it. */
+  /** Marks it as closed and notifies its owner. */
   end(by: LostBy): void {
     if (this.isOpen) {
       this.isOpen = false;
@@ -158,7 +158,7 @@ export class Connection {
     const lanes = this.#lanes[from];
     const arriveMs = this.#arrivalMs(from, isUrgent ? lanes.urgent : lanes.plain);
     if (!isUrgent) {
-      // What is urgent overtakes; what is plain never does.
+      // Urgent frames may overtake; plain ones never do.
       lanes.plain.lastMs = Math.max(arriveMs, lanes.urgent.lastMs);
     }
     this.#plan(from, isUrgent ? arriveMs : lanes.plain.lastMs, () => {
@@ -166,7 +166,7 @@ export class Connection {
       if (to.isOpen) {
         to.receive(frame);
       } else if (this.ends[from].isOpen && this.#world.hosts[to.node].isOn) {
-        this.carryEnd(peerOf(from)); // The answer to anything that reaches an end which is no more.
+        this.carryEnd(peerOf(from)); // A closed end responds with a reset.
       }
     });
   }
@@ -209,7 +209,7 @@ export class Connection {
     });
   }
 
-  /** TCP tries again with growing pauses; then everything comes at once, in order. */
+  /** TCP retransmits with backoff; after the cut, everything arrives at once, in order. */
   #awaitHealing(from: NodeName): void {
     this.#world.clock.after(50 + this.#world.random.below(400), () => {
       if (this.#world.way(this.#link, from).isCut) {

@@ -1,8 +1,10 @@
-/** The vault of point-world.ts: a model of courier-session.ts and of the seat in vault-guest.ts, with the rules of its points. */
+/**
+ * Simulated vault for point-world.ts: a model of courier-session.ts, courier registration in vault-guest.ts, and point rules.
+ */
 import { assert } from "../../src/lib/assert.ts";
 import { type Hello, nameSender } from "../../src/recovery/vault/guests/point-sink.ts";
 
-/** Rules of the vault that are broken on purpose, each with what the simulation has to say then. */
+/** Vault mutants, each with its expected violation message. */
 export const vaultMutants = {
   keepsBlocksOfOtherSender: "is torn",
   listensToOlderTerm: "goes back to term",
@@ -19,9 +21,9 @@ export class SimulatedVault {
   readonly #mutant: string | undefined;
   #kept: readonly number[];
   #sender = "";
-  /** Of the courier that is listened to. Like the real vault, this one forgets it when it is restarted. */
+  /** The term of the registered courier. As in the real vault, it is lost on restart. */
   #term = 0;
-  /** The highest of all couriers that were welcomed since that restart. */
+  /** The highest term of any courier accepted since that restart. */
   #highestTerm = 0;
 
   constructor(granulesCount: number, mutant: string | undefined) {
@@ -30,7 +32,7 @@ export class SimulatedVault {
     this.open = [...this.#kept];
   }
 
-  /** After a welcome, the vault listens to no other courier. */
+  /** After a welcome, the vault accepts no other courier. */
   greet(hello: Hello): "welcome" | "Refused" | "Superseded" {
     if (this.isSuperseded && this.#mutant !== "welcomesSupersededSource") {
       return "Superseded";

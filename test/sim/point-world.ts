@@ -1,14 +1,14 @@
 /**
- * A simulated life of a pair, its two couriers and their vault. A seed decides the order of all steps and faults, block by block and
- * message by message, so every run can be repeated exactly.
+ * Deterministic simulation of a pair, its two couriers and their vault. A seed determines the order of all blocks,
+ * messages and faults.
  *
- * The product's code decides which side sends (sender-role.ts), what the vault lacks (changed-blocks.ts), who
- * counts as another sender
- * (point-sink.ts) and how long a refused courier waits (courier-failure.ts). The rest of couriers and vault are models of
+ * Production code decides which side sends (sender-role.ts), which blocks have changed (changed-blocks.ts), the
+ * sender's identity (point-sink.ts) and a refused courier's backoff (courier-failure.ts). The rest models
  * point-producer.ts and courier-session.ts; `make points` runs the real ones.
  *
- * What must hold: each point equals the sender's disk at the cut, and none is of an older term than the vault has heard, or of a
- * guest that runs elsewhere. Once faults end the standby sends points again, and a guest that is then started elsewhere stands still.
+ * Invariants: each point equals the sender's disk at the cut, and none comes from an older term than the vault has
+ * seen, or from a superseded guest. After the faults the standby sends points again, and a guest that is then started
+ * elsewhere is paused.
  */
 import { GRANULE_BYTES } from "../../src/replication/engine/disks/dirty-map.ts";
 import { beginDuty, type Duty, followDuty } from "../../src/replication/engine/journal/sender-role.ts";
@@ -20,7 +20,7 @@ import { decideRetryMs } from "../../src/recovery/courier/courier-failure.ts";
 import { helloOf } from "../fixtures/recovery/vault-peer.ts";
 import { SimulatedVault, vaultMutants } from "./point-vault.ts";
 
-/** Rules that are broken on purpose, each with what the simulation has to say then. */
+/** Mutants, each with its expected violation message. */
 export const pointMutants = {
   ...vaultMutants,
   endsPointAfterCopy: "is torn",
@@ -43,7 +43,7 @@ type Piece = {
   readonly next: Stretch;
   /** The disk at the cut. */
   readonly held: string;
-  /** Set while the vault's answer is on its way. */
+  /** Set while the vault's response is in flight. */
   keptAs?: string;
 };
 type Courier = { log: Write[]; marks: number[]; isLogFull: boolean; piece: Piece | undefined };
@@ -60,15 +60,15 @@ class Side {
   readonly disk = granules.map(() => 0);
   lack = beginLack();
   duty: Duty;
-  /** The one that writes belong to; 0 without a session. */
+  /** The epoch that writes belong to; 0 without a session. */
   epoch = 0;
   hasWritten = false;
-  /** From the other side: the writes of an epoch, or news of a point. */
+  /** From the other side: the writes of an epoch, or the notification of a point. */
   inbox: (Write[] | PeerPoint)[] = [];
   courier: Courier | undefined;
-  /** The term that it knows: an old one while it is cut off, and takes itself for the primary. */
+  /** The term that it knows, which is outdated while it is partitioned and still acts as the primary. */
   term = 1;
-  /** How often in a row its courier was turned away, and the step at which it tries again. */
+  /** Consecutive refusals of its courier, and the step of the next attempt. */
   retry = { count: 0, atStep: 0 };
 
   constructor(name: string, as: Duty["as"]) {
@@ -118,7 +118,7 @@ export class PointWorld {
   #staged: Write[] = [];
   #lastValue = 0;
   #stepsCount = 0;
-  /** The pair has heard that its guest runs elsewhere. */
+  /** The pair has learned that its guest runs elsewhere. */
   #standsStill = false;
   readonly #vault: SimulatedVault;
 
@@ -141,7 +141,7 @@ export class PointWorld {
       const wanted = this.counts.byStandby + 2;
       this.#stepUntil(() => this.counts.byStandby >= wanted, "the standby sends no points after the last fault");
       this.#startElsewhere();
-      this.#stepUntil(() => this.#standsStill, "the guest runs elsewhere, and does not stand still here");
+      this.#stepUntil(() => this.#standsStill, "the guest runs elsewhere, and is not paused here");
       return undefined;
     } catch (error) {
       return String(error);
@@ -209,7 +209,7 @@ export class PointWorld {
     } else if (!this.#vault.isSuperseded && this.#random.chance(0.3)) {
       this.#startElsewhere();
     } else {
-      this.#vault.isSuperseded = false; // The guest is given back.
+      this.#vault.isSuperseded = false; // Failback.
     }
   }
 
@@ -220,7 +220,7 @@ export class PointWorld {
     }
   }
 
-  /** In a `split` the standby takes over from a primary that lives on, and still reaches the vault. */
+  /** In a `split` the standby takes over from a primary that keeps running and still reaches the vault. */
   #breakPair(fault: "link" | "standbyPower" | "takeover" | "split"): void {
     const takesOver = (fault === "takeover" || fault === "split") && this.#standby.epoch > 0;
     if (takesOver) {
@@ -284,7 +284,7 @@ export class PointWorld {
     this.#standby.courier = undefined;
   }
 
-  /** A courier whose side has lost the duty may still finish its piece. */
+  /** A courier whose side is no longer the sender may still finish its segment. */
   #moveCourier(side: Side): void {
     const { courier } = side;
     if (courier?.piece !== undefined) {
@@ -340,7 +340,7 @@ export class PointWorld {
     side.courier = { log: [], marks: [], isLogFull: false, piece };
   }
 
-  /** One block or message of the piece. */
+  /** Sends one block or message of the segment. */
   #send(side: Side, courier: Courier, piece: Piece): void {
     const marked = piece.log.length === 0 ? piece.marks.shift() : undefined;
     const write = marked === undefined ? piece.log.shift() : ([marked, side.disk[marked] ?? 0] as const);

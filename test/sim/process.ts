@@ -1,7 +1,4 @@
-/**
- * A process as its host has it: killed, it does nothing any more; frozen, it does everything later, in the order in which it came.
- * Its clock is that of its host.
- */
+/** Simulated process on its host's clock. Once killed it runs nothing; while frozen it queues its work, in order. */
 import { type ProcessTime } from "../../src/platform/telemetry/clock.ts";
 import { type Clock } from "./clock.ts";
 
@@ -11,7 +8,7 @@ export class SimProcess {
   readonly time: ProcessTime;
   readonly #clock: Clock;
   readonly #backlog: Work[] = [];
-  /** Timers that wait until everything else was read. */
+  /** Timers that fire only after all pending I/O. */
   readonly #late: Work[] = [];
   #isDead = false;
   #isFrozen = false;
@@ -19,7 +16,7 @@ export class SimProcess {
   /** Counts the times that it was frozen. */
   #round = 0;
 
-  /** `rate`: how long a second of its host takes. */
+  /** `rate`: the real duration of one second on its host. */
   constructor(clock: Clock, rate: number) {
     const plan =
       (isLate: boolean): ProcessTime["after"] =>
@@ -73,7 +70,7 @@ export class SimProcess {
     this.#round += 1;
   }
 
-  /** One thing after another, each with all that follows from it. */
+  /** Runs the queued work one item at a time, each with its consequences. */
   thaw(): void {
     const round = this.#round;
     this.#clock.after(0, () => {

@@ -1,12 +1,12 @@
 /**
  * A run in which the quorum's store is lost, or restored from a backup that is older than a failover. The conflict has to be
- * reported, and nothing may overwrite the newer replica. A person then selects that replica, and no acknowledged write
+ * reported, and nothing may overwrite the newer replica. An override then selects that replica, and no acknowledged write
  * may be missing.
  */
 import { peerOf } from "./network.ts";
 import { type World, type WorldOptions } from "./world.ts";
 
-/** What the replicas do when the store changes. */
+/** The state of the replicas when the store changes. */
 const quorumLossMoments = ["protected", "newerRunsAlone", "bothOff", "newerReturnsLate"] as const;
 
 export type QuorumLoss = {

@@ -1,8 +1,8 @@
 /**
- * The quorum service and each node's way to it. The record and its rules are the real ones; the record outlives crashes.
+ * Simulated quorum service and each node's path to it. The rules are production code, and the record survives crashes.
  *
- * A question may be lost, be carried out late, or be carried out a second time; its answer may be lost. What the node is told
- * then is what QuorumConnection promises: `unreachable` only if the question was certainly never carried out.
+ * A request may be lost, delayed or duplicated, and its response may be lost. Outcomes follow QuorumConnection's
+ * contract: `unreachable` only if the request was definitely not applied.
  */
 import {
   decideQuorumRequest,
@@ -25,7 +25,7 @@ export class SimQuorum {
   isUp = true;
   /** Extra time the store takes. */
   slowMs = 0;
-  /** Chance that a question reaches the store twice, the second time late. */
+  /** Chance that a request reaches the store twice, the second time late. */
   duplicateChance = 0.03;
   #storesCount = 1;
   readonly #world: World;
@@ -34,22 +34,22 @@ export class SimQuorum {
     this.#world = world;
   }
 
-  /** The quorum as an engine on that host has it. */
+  /** Creates the quorum client of an engine on that host. */
   openSeats(host: SimHost, process: SimProcess): QuorumRequestsOptions["seats"] {
     const failure = new QuorumFailure({ code: "QuorumClosed" }, "the quorum cannot be reached");
-    const later = <Answer>(ask: (answer: (answer: Answer) => void) => void): Promise<Answer> =>
+    const later = <Answer>(start: (answer: (result: Answer) => void) => void): Promise<Answer> =>
       new Promise((resolve) => {
         if (!process.isDead) {
-          ask((answer) => {
+          start((result) => {
             process.enter(() => {
-              resolve(answer);
+              resolve(result);
             });
           });
         }
       });
     return {
       ask: async (request) => {
-        this.#world.log(() => `${host.node}: asks ${request.requestId}`);
+        this.#world.log(() => `${host.node}: requests ${request.requestId}`);
         const outcome = await later<QuorumOutcome>((answer) => {
           this.#ask(host, request, answer);
         });
@@ -97,7 +97,7 @@ export class SimQuorum {
     }
   }
 
-  /** The question is on its way; its answer or a time-out ends it, whichever comes first. */
+  /** Sends the request, which ends with its response or a timeout. */
   #deliver(host: SimHost, request: QuorumRequest, answer: (outcome: QuorumOutcome) => void): void {
     const once = answerOnce(answer);
     this.#world.clock.after(ANSWER_TIMEOUT_MS, () => {
@@ -128,7 +128,7 @@ export class SimQuorum {
     });
   }
 
-  /** The record goes on at another quorum, by a move that neither side's machine knows of: nothing of it changes but the version. */
+  /** Moves the record to another quorum without either state machine's knowledge, which changes only its version. */
   move(): void {
     const { record } = this;
     if (record !== undefined) {
@@ -168,7 +168,7 @@ export class SimQuorum {
     });
   }
 
-  /** One way between a node and the service. What meets a cut is lost, or stalls and arrives after the cut. */
+  /** Sends a message between a node and the service. During a cut it is lost or delayed. */
   #travel(host: SimHost, way: "to" | "from", arrive: () => void): void {
     const { random, clock } = this.#world;
     const ms = 0.3 + random.fraction() * (random.chance(0.03) ? 400 : 1.5);

@@ -1,6 +1,6 @@
 /**
- * The ends of a simulated session: the primary's captures and what it sends (replication.ts), the standby's reception
- * (replication/engine/session/reception.ts), on simulated guests. What is dirty, lacking and staged follows the same rules as there.
+ * Simulated session ends: the primary's capture and transfer (replication.ts) and the standby's reception
+ * (replication/engine/session/reception.ts). Dirty, missing and staged data follow the same rules as there.
  */
 import {
   type PrimaryEnd,
@@ -35,7 +35,7 @@ export type ReplicationOptions = {
   readonly guest: SimGuest;
   readonly session: string;
   readonly endpoint: Endpoint;
-  /** Pages and blocks that the standby lacks; outlive the session. */
+  /** Pages and blocks that the standby is missing; they outlive the session. */
   readonly lackingPages: Set<number>;
   readonly lackingBlocks: Set<number>;
   readonly process: SimProcess;
@@ -83,7 +83,7 @@ export class SimReplication implements PrimaryEnd {
     leftBytes: 0,
   };
 
-  /** Nothing is left to be found out later. */
+  /** The simulation has no deferred work to wait for. */
   settle(): Promise<void> {
     return Promise.resolve();
   }
@@ -110,7 +110,7 @@ export class SimReplication implements PrimaryEnd {
     this.#sendRound(1 + this.#options.world.random.below(3), ram.tag !== "firmware");
   }
 
-  /** HighAvailability: memory too, the writes going on as before. */
+  /** HighAvailability: also copies the memory, while write replication continues. */
   #copyMemory(): void {
     const { guest, lackingPages, world } = this.#options;
     guest.dirty.clear();
@@ -118,7 +118,7 @@ export class SimReplication implements PrimaryEnd {
     this.#sendRound(1 + world.random.below(3), true);
   }
 
-  /** Sends a part of what lacks, while the guest runs; the last round leaves the rest to the first epoch. */
+  /** Sends part of the missing data while the guest runs; the last round leaves the rest to the first epoch. */
   #sendRound(left: number, withMemory: boolean): void {
     const { world, host, guest, lackingBlocks, lackingPages } = this.#options;
     this.#later(2 + world.random.below(60), () => {
@@ -187,7 +187,7 @@ export class SimReplication implements PrimaryEnd {
     }
   }
 
-  /** The process dies: nobody answers these any more. */
+  /** Removes the completions of pending writes when the process dies. */
   takeAnswers(): readonly (() => void)[] {
     return this.#answers.splice(0).map(({ answer }) => answer);
   }
@@ -244,7 +244,7 @@ export class SimReplication implements PrimaryEnd {
     });
   }
 
-  /** The guest stops, is copied out, and goes on; shipping begins when it runs again. */
+  /** Pauses the guest, copies the epoch and resumes it; the transfer starts after that. */
   #capture(): void {
     const { world, guest } = this.#options;
     if (this.#isEnded || this.#isCapturing) {
@@ -319,7 +319,7 @@ export class SimReplication implements PrimaryEnd {
     }
   }
 
-  /** What was not acknowledged through `acked` is lacking at the standby. */
+  /** Marks everything after `acked` as missing on the standby. */
   end(acked: number): void {
     if (this.#isEnded) {
       return;
@@ -349,7 +349,7 @@ export class SimReplication implements PrimaryEnd {
     this.#endpoint.send({ tag: "data", data }, false);
   }
 
-  /** On another link, for one that is lost. */
+  /** Resumes on another link after the data link is lost. */
   resume(endpoint: Endpoint, from: number): void {
     this.#endpoint = endpoint;
     for (const sent of this.#unacknowledged.filter(({ data }) => data.epoch >= from)) {
@@ -358,7 +358,7 @@ export class SimReplication implements PrimaryEnd {
     }
   }
 
-  /** Since when the standby owes an answer to the oldest epoch, by the clock of this host. */
+  /** The send time of the oldest unacknowledged epoch, by this host's clock. */
   get waitsSinceMs(): number {
     if (!this.#endpoint.isOpen) {
       return -Infinity;
@@ -367,7 +367,7 @@ export class SimReplication implements PrimaryEnd {
     return end?.sentAtMs ?? this.#options.process.time.nowMs();
   }
 
-  /** Returns what calls it off. */
+  /** Returns a cancel function. */
   #later(delayMs: number, work: () => void): () => void {
     return this.#options.process.time.after(delayMs, () => {
       if (this.#options.guest.isAlive) {
@@ -398,7 +398,7 @@ export class SimReception implements StandbyEnd {
   #isEnded = false;
   device: History | undefined;
 
-  /** The guest can be booted from what is held, not go on. */
+  /** The guest can be booted from this state, but not resumed. */
   get isBootOnly(): boolean {
     return this.#options.isWithoutMemory && this.device === undefined;
   }

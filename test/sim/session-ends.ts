@@ -1,4 +1,4 @@
-/** Where a simulated engine has the ends of its sessions from (replication/engine/session/session-ends.ts). */
+/** Factory for a simulated engine's session ends (replication/engine/session/session-ends.ts). */
 import {
   type PrimaryEvents,
   type SessionEnds,
@@ -17,7 +17,7 @@ export class SimSessionEnds implements SessionEnds<SimReplication, SimReception>
   readonly #parts: { readonly world: World; readonly host: SimHost; readonly process: SimProcess };
   readonly #attached: SimAttachedGuest;
   readonly #links: SimLinks;
-  /** What the standby lacks; outlives a session. */
+  /** The data that the standby is missing; it outlives a session. */
   readonly #lacking = { lackingPages: new Set<number>(), lackingBlocks: new Set<number>() };
 
   constructor(
@@ -39,7 +39,7 @@ export class SimSessionEnds implements SessionEnds<SimReplication, SimReception>
     return () => new SimReplication({ ...this.#parts, ...this.#lacking, guest, session, endpoint, events });
   }
 
-  /** The disks that a takeover left have to be durable; mirrors are there at once. */
+  /** Waits until the disks are durable after a takeover. Mirrors are ready immediately. */
   whenReady(): Promise<void> {
     return this.#attached.durable;
   }
@@ -66,7 +66,7 @@ export class SimSessionEnds implements SessionEnds<SimReplication, SimReception>
     this.#links.closeLink(link);
   }
 
-  /** Only if the disk has everything before the process ends. */
+  /** Saves the position only if all writes reach the disk before the process exits. */
   keepHolding(holding: Holding): Promise<void> {
     const { host, process } = this.#parts;
     const { guest } = this.#attached;

@@ -1,4 +1,4 @@
-/** The simulator itself: that the protocol holds for a few seeds (main.ts runs thousands) and that broken rules do not. */
+/** Simulator tests: the protocol passes a few seeds (main.ts runs thousands), and the mutants fail. */
 import { describe, expect, test } from "@jest/globals";
 import { highAvailabilityMutants, highAvailabilityPlans, mutants, plans } from "./mutants.ts";
 import { planQuorumLoss, quorumLosses } from "./quorum-loss.ts";
@@ -27,7 +27,7 @@ describe("the simulated pair", () => {
     TIMEOUT_MS,
   );
 
-  test("the runs are worth something: takeovers, switchovers, both kinds of copy, replies", async () => {
+  test("the runs cover takeovers, switchovers, both kinds of resync and replies", async () => {
     const seeds = Array.from({ length: SMOKE_SEEDS }, (_, index) => index + 1);
     const outcomes = await Promise.all(seeds.map((seed) => new World(seed).run()));
     const sum = (key: "takeovers" | "switchovers" | "deltas" | "fullCopies" | "replies" | "faults"): number =>
@@ -50,11 +50,11 @@ describe("the simulated pair", () => {
   });
 });
 
-describe("a pair of HighAvailability", () => {
+describe("a HighAvailability pair", () => {
   const mode = "HighAvailability";
 
   test.each([{ changesMode: false }, { changesMode: true }])(
-    "everything holds, the mode being changed: $changesMode",
+    "all invariants hold, with mode changes: $changesMode",
     async ({ changesMode }) => {
       expect(await findViolation({ mode, changesMode }, SMOKE_SEEDS)).toBeUndefined();
     },
@@ -72,7 +72,7 @@ describe("a pair of HighAvailability", () => {
   );
 
   test.each(Object.entries(highAvailabilityPlans))(
-    "and the production rules stand the same: %s",
+    "the production rules pass the same plan: %s",
     async (_, plan) => {
       expect(await findViolation({ mode, plan }, MUTANT_SEEDS_MAX)).toBeUndefined();
     },
@@ -110,14 +110,14 @@ describe("a broken rule is found", () => {
   );
 
   test.each(Object.entries(plans))(
-    "and the production rules stand the same: %s",
+    "the production rules pass the same plan: %s",
     async (_, plan) => {
       expect(await findViolation({ plan }, SMOKE_SEEDS)).toBeUndefined();
     },
     TIMEOUT_MS,
   );
 
-  test("and the production rules are what was not broken", async () => {
+  test("the production rules pass", async () => {
     expect((await new World(1, { rules: PRODUCTION }).run()).violation).toBeUndefined();
   });
 });

@@ -1,7 +1,7 @@
 /**
- * The table of faults for two sites: each fault alone, each two of them in either order, both sites from cold, and which side goes on
- * where both could; at every distance, over many seeds. What is asked for in each row: who answers clients while the faults last,
- * and that afterwards the pair is whole, with no rule of the simulation broken (one guest that is seen, nothing taken back).
+ * Fault table for two sites: each single fault, each two in either order, a cold start of both sites, and the choice
+ * between two viable sides, at every distance and over many seeds. Each row checks which side serves clients during the
+ * faults, and that the pair is protected afterwards with no invariant violated (no split brain, no lost output).
  */
 import { afterAll, describe, expect, test } from "@jest/globals";
 import { type FaultName } from "./faults.ts";
@@ -13,13 +13,13 @@ type Row = {
   readonly when: string;
   readonly faults: readonly Happening[];
   readonly answers: NodeName | "nobody";
-  /** Both could go on, and the healthier one should: a quorum that is slow for it may let the other one win. */
+  /** Both could continue and the healthier one should, but a slow quorum response may let the other win. */
   readonly isLikely?: boolean;
 };
 
 const SEEDS = 6;
 const DISTANCES_MS = [5, 10, 20];
-/** Between one fault and the next: everything that follows from the first has come to rest. */
+/** The delay between faults, long enough for the pair to stabilize. */
 const BETWEEN_MS = 3_000;
 const HEALED_MS = 25_000;
 const SAMPLE_MS = 3_000;

@@ -1,4 +1,4 @@
-/** TWINRUN_SWITCH_SEEDS=100000 simulates that many lives. */
+/** TWINRUN_SWITCH_SEEDS=100000 runs that many seeds. */
 import { expect, test } from "@jest/globals";
 import { switchMutants } from "../model/switch/mutants.ts";
 import { productionSwitchRules } from "../model/switch/world.ts";
@@ -6,7 +6,7 @@ import { simulateSwitch } from "./switch-life.ts";
 
 const listSeeds = (length: number): number[] => Array.from({ length }, (_, index) => index + 1);
 
-test("simulated switches break no rule, and the guest goes on or boots on either side", () => {
+test("simulated switches break no rule, and the guest resumes or boots on either side", () => {
   const lives = listSeeds(Number(process.env["TWINRUN_SWITCH_SEEDS"] ?? 200)).map((seed) => ({
     seed,
     ...simulateSwitch(seed),
@@ -14,8 +14,8 @@ test("simulated switches break no rule, and the guest goes on or boots on either
   expect(lives.filter(({ violation }) => violation !== undefined)).toEqual([]);
   expect(lives.map(({ fate }) => fate)).toEqual(
     expect.arrayContaining([
-      "goes on at the source",
-      "goes on at the target",
+      "resumes at the source",
+      "resumes at the target",
       "boots at the source",
       "boots at the target",
     ]),

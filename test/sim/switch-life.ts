@@ -1,6 +1,6 @@
 /**
- * A simulated life of the switch of live protection: a seed picks one way through the world that test/model/switch explores, with the
- * same checks. Unlike the model it takes no two worlds for the same, and it has to come to an end in a number of steps.
+ * Random simulation of live protection's cutover: a seed picks one path through the model of test/model/switch, with
+ * the same checks. Unlike the model it merges no states, and it must finish within a step limit.
  */
 import { present } from "../../src/lib/assert.ts";
 import { Random } from "../../src/lib/random.ts";
@@ -29,17 +29,17 @@ export type SwitchLife = { readonly fate: Fate; readonly faults: number; readonl
 
 export type SwitchLifeOptions = {
   readonly rules?: SwitchRules;
-  /** Without them the seed picks some. */
+  /** Default: a random subset. */
   readonly faults?: readonly SwitchFault[];
   readonly log?: (line: string) => void;
 };
 
 const FAULTS_MAX = 8;
-/** About as many as a switch without faults has. The first fault comes anywhere among them. */
+/** About the length of a cutover without faults. The first fault occurs anywhere within it. */
 const CALM_STEPS_MAX = 60;
 const STEPS_WITH_FAULTS = 200;
 const STEPS_MAX = 5_000;
-/** Moves that name the seed's slow party are mostly put off, which makes late answers and long absences common. */
+/** Moves that name the seed's slow party are mostly deferred, which makes late responses and long outages common. */
 const PARTIES = ["source", "target", "quorum", "starts", "notices", "nobody"];
 
 export function simulateSwitch(

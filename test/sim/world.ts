@@ -18,7 +18,7 @@ import { type LinkName, type NodeName, Way } from "./network.ts";
 import { productionRules, SimQuorum } from "./quorum.ts";
 
 export const GUEST = "web";
-/** After the faults have stopped. */
+/** The deadline for recovery after the last fault. */
 export const LIVENESS_MS = 60_000;
 const SETTLED_MS = 200;
 
@@ -28,17 +28,17 @@ export type Rules = typeof PRODUCTION;
 
 export type WorldOptions = {
   readonly rules?: Rules;
-  /** Takes lines of a log for people. */
+  /** Receives human-readable log lines. */
   readonly log?: (line: string) => void;
   readonly keepsTraces?: boolean;
   readonly mode?: AvailabilityMode;
-  /** Somebody changes the mode now and then. */
+  /** Changes the mode at random intervals. */
   readonly changesMode?: boolean;
-  /** What goes wrong, instead of what the seed says. */
+  /** A fault plan that replaces the random one. */
   readonly plan?: (world: World) => void;
   /** Runs the world itself, instead of a plan. The faults are over when it returns. */
   readonly script?: (world: World) => Promise<void>;
-  /** When everything is healed, and how far apart the hosts are, instead of what the seed says. */
+  /** Overrides of the random healing time and round-trip time. */
   readonly healedMs?: number;
   readonly roundTripMs?: number;
 };
@@ -68,9 +68,9 @@ export class World {
   readonly hosts: Readonly<Record<NodeName, SimHost>>;
   readonly client: SimClient;
   readonly faults: Faults;
-  /** What the assignments say now. */
+  /** The mode in the current assignments. */
   mode: AvailabilityMode;
-  /** Whether one fault may cost the guest its memory. */
+  /** True if one fault may cost the guest its memory. */
   readonly mayLoseMemory: boolean;
   readonly #changesMode: boolean;
   readonly #ways: Readonly<Record<string, Way>>;
@@ -185,7 +185,7 @@ export class World {
     };
   }
 
-  /** Each side hears of it at its own time. */
+  /** Each side learns of the change at a different time. */
   #changeModeLater(): void {
     this.clock.after(2_000 + this.random.below(6_000), () => {
       this.mode = this.mode === "FaultTolerant" ? "HighAvailability" : "FaultTolerant";
@@ -235,7 +235,7 @@ export class World {
     return haveGuests && states.includes("protected") && states.includes("holding");
   }
 
-  /** The guest switched itself off: one side rests, and the other must not run it on. */
+  /** The guest shut itself down on one side, and the other must not resume it. */
   #isAtRest(): boolean {
     const { a, b } = this.hosts;
     return a.isAtRest || b.isAtRest;
@@ -253,7 +253,7 @@ export class World {
   }
 }
 
-/** Resolves when every promise that could go on has: all that follows from an event happens at its time. */
+/** Resolves after all pending microtasks, so that an event's consequences happen at its virtual time. */
 const settled = (): Promise<void> =>
   new Promise((resolve) => {
     process.nextTick(resolve);

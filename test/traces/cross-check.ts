@@ -1,12 +1,12 @@
 /**
- * What must hold between all traces of one guest, of both its sides and of all engines one after another:
+ * Invariants across all traces of one guest, covering both sides and all successive engines:
  *
  * - each version of the record is one and the same wherever it was seen, each term has one owner;
  * - no term is activated twice;
  * - output passes freely only under a record that names the node and says Stale;
  * - what was released had been acknowledged to the primary, and the standby had sent that acknowledgement;
- * - output passes by a lease only in a session of HighAvailability whose standby has acknowledged something; when such a session
- *   that may be in sync is lost, output is held and the guest paused before the quorum is asked;
+ * - output passes under a lease only in a HighAvailability session whose standby has acknowledged something; when such a session
+ *   that may be in sync is lost, output is buffered and the guest paused before the quorum request;
  * - epochs of a process and of a session only grow;
  * - a takeover at an epoch lies at or after every release of that session, and no later session of the same engine released
  *   anything before it.
@@ -34,7 +34,7 @@ export class CrossCheck {
   readonly #ackSent = new Map<string, number>();
   /** Sessions in which a process was killed: it may have done a little more than it wrote. */
   readonly #openEnded = new Set<string>();
-  // Of the process at hand, by session.
+  // State of the current process, by session.
   #epochs = new Map<string, number>();
   #ackReceived = new Map<string, number>();
   #where = "";
@@ -72,7 +72,7 @@ export class CrossCheck {
     }
   }
 
-  /** What can be said only when all traces have been read. */
+  /** Runs the checks that need all traces. */
   finish(): void {
     for (const { term, node, where } of this.#openings) {
       const owner = this.#owners.get(term);
@@ -100,7 +100,7 @@ export class CrossCheck {
     }
     const known = this.#records.get(record.version);
     if (known !== undefined && !isSameRecord(known, record)) {
-      this.#report(`version ${record.version} of the record differs from what another engine was told`);
+      this.#report(`version ${record.version} of the record differs from what another engine received`);
     }
     this.#records.set(record.version, record);
     const owner = this.#owners.get(record.term);
@@ -193,7 +193,7 @@ export class CrossCheck {
   #noteOpening({ before, event, side }: TraceStep): void {
     const { record, node } = side;
     if (event.tag === "activated" && "term" in before.state && (record?.term ?? 0) < before.state.term) {
-      // After a hand-over the primary may have told it before the quorum did.
+      // After a hand-over it may have learned the term from the primary before reading the record.
       this.#openings.push({ term: before.state.term, node, where: this.#where });
     } else if (record?.owner !== node || record.peerState !== "Stale") {
       this.#report("output passes freely under a record that does not allow it");
@@ -235,7 +235,7 @@ function raise(highest: Map<string, number>, session: string, epoch: number): vo
   highest.set(session, Math.max(epoch, highest.get(session) ?? 0));
 }
 
-/** Of one engine in one term: sessions are `term.nonce.count`. */
+/** Compares sessions (`term.nonce.count`) of one engine in one term. */
 function isLater(one: string, other: string): boolean {
   const [term, nonce, count] = splitSession(one);
   const [otherTerm, otherNonce, otherCount] = splitSession(other);
@@ -248,7 +248,7 @@ function splitSession(session: string): readonly [string, string, string] {
   return [session.slice(0, first), session.slice(first + 1, last), session.slice(last + 1)];
 }
 
-/** Of all epochs up to the one it names: whoever goes on on another link says it there once more. */
+/** Acknowledgements are cumulative, and `resumed` repeats the latest one on the new link. */
 function isAcknowledgement(message: Message): message is Extract<Message, { tag: "ack" | "resumed" }> {
   return message.tag === "ack" || message.tag === "resumed";
 }

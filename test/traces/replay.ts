@@ -12,7 +12,7 @@ import { parseTraceLine, type TraceEvent } from "../../src/replication/core/trac
 export type TraceStep = { readonly event: SideEvent; readonly before: Side } & Step;
 export type StepFunction = (side: Side, event: SideEvent) => Step;
 
-/** Told what the lives of engine processes were; `where` is file and line of the head. */
+/** Observer of each engine process's trace; `where` is the file and line of its header. */
 export type LifeWatcher = {
   readonly begin: (first: Side, where: string) => void;
   readonly take: (step: TraceStep, where: string) => void;
@@ -38,7 +38,7 @@ export class FileReplay {
     this.#step = stepWith;
   }
 
-  /** A line that had its line feed. A killed process leaves none behind: then the next one's head is on the same line. */
+  /** Adds a terminated line. If a killed process left no line feed, the next header is on the same line. */
   takeLine(row: string): void {
     this.#line += 1;
     const headAt = row.indexOf(HEAD_START, 1);
@@ -50,7 +50,7 @@ export class FileReplay {
     }
   }
 
-  /** What follows the last line feed. */
+  /** `rest` is the text after the last line feed. */
   finish(rest: string): void {
     this.#line += 1;
     if (rest !== "") {
@@ -119,7 +119,7 @@ function isWholeJson(text: string): boolean {
   }
 }
 
-/** Whether a line that does not parse may be the beginning of one: then it is no JSON, but starts as every line does. */
+/** Returns true if an unparsable line may be truncated: it is not JSON, but has a valid prefix. */
 function isStartOfLine(line: string): boolean {
   return !isWholeJson(line) && LINE_STARTS.some((start) => line.startsWith(start) || start.startsWith(line));
 }

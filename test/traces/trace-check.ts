@@ -1,4 +1,4 @@
-/** All traces of some runs: each replayed, those of one guest in one directory, and so of one run, held against one another. */
+/** Trace checker: replays each trace, and cross-checks those of one guest in one directory (one run). */
 import { type Side } from "../../src/replication/core/side-state.ts";
 import { CrossCheck } from "./cross-check.ts";
 import { FileReplay, type StepFunction, type TraceStep } from "./replay.ts";
@@ -18,7 +18,7 @@ export class TraceCheck {
     this.#stepWith = stepWith;
   }
 
-  /** One file, in pieces of any size. */
+  /** Adds one file, in chunks of any size. */
   takeFile(name: string, pieces: Iterable<string>): void {
     this.#files += 1;
     let guest: CrossCheck | undefined;

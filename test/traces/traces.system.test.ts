@@ -1,4 +1,4 @@
-/** The trace checker: takes what engines write, and nothing else. Good traces come from the simulator. */
+/** The trace checker accepts exactly what engines write. Valid traces come from the simulator. */
 import { describe, expect, test } from "@jest/globals";
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -24,7 +24,7 @@ function listProblems(traces: Traces, stepWith?: StepFunction): string {
   return checkTraces(traces, stepWith).lines.join("\n");
 }
 
-/** A run in which much happens. */
+/** Simulates an eventful run. */
 async function simulate(): Promise<Traces> {
   for (let seed = 1; seed < 500; seed += 1) {
     const outcome = await new World(seed, { keepsTraces: true }).run();
@@ -56,7 +56,7 @@ describe("good traces", () => {
     }
   });
 
-  test("of pairs of HighAvailability, and of both levels in turn, are accepted", async () => {
+  test("of HighAvailability pairs, and with mode changes, are accepted", async () => {
     let leases = 0;
     for (let seed = 1; seed <= 40; seed += 1) {
       const options = { keepsTraces: true, mode: "HighAvailability", changesMode: seed % 2 === 0 } as const;
@@ -67,7 +67,7 @@ describe("good traces", () => {
     expect(leases).toBeGreaterThan(40);
   });
 
-  test("arrive in pieces of any size", () => {
+  test("arrive in chunks of any size", () => {
     const check = new TraceCheck();
     check.takeFile("web.a.jsonl", good.a.match(/[^]{1,97}/g) ?? []);
     check.takeFile("web.b.jsonl", [good.b]);
@@ -102,7 +102,7 @@ describe("traces that are refused", () => {
     expect(listProblems({ ...good, [taker]: changed })).toMatch(/wrote state "protected", replayed it is "holding"/);
   });
 
-  test("an effect that the machine did not want", () => {
+  test("an effect that the machine did not emit", () => {
     const changed = changeLine(good[taker], ['"effects":[]'], (line) => line.replace("[]", '["openOutput"]'));
     expect(listProblems({ ...good, [taker]: changed })).toMatch(/wrote effects "openOutput"/);
   });
@@ -116,7 +116,7 @@ describe("traces that are refused", () => {
 
   test("a line cut in the middle that is not the last of its process", () => {
     const changed = changeLine(good.a, ['"effects"'], (line) => line.slice(0, 40));
-    expect(listProblems({ ...good, a: changed })).toMatch(/line is no JSON/);
+    expect(listProblems({ ...good, a: changed })).toMatch(/line is not JSON/);
   });
 
   test("an event without the head of its process", () => {
@@ -125,7 +125,7 @@ describe("traces that are refused", () => {
 
   test("two owners of one term", () => {
     const changed = good.b.replaceAll('"owner":"a","peer":"b"', '"owner":"b","peer":"a"');
-    expect(listProblems({ ...good, b: changed })).toMatch(/two owners|differs from what another engine was told/);
+    expect(listProblems({ ...good, b: changed })).toMatch(/two owners|differs from what another engine received/);
   });
 
   test("of a machine that breaks a rule, although each engine replays", async () => {
@@ -218,7 +218,7 @@ describe("lines", () => {
   });
 
   test.each([
-    ["no JSON", event.slice(0, 30), /no JSON/],
+    ["no JSON", event.slice(0, 30), /not JSON/],
     ["no object", "[]", /no object/],
     ["too long", `{"atMs":1,"state":"${"x".repeat(70_000)}"}`, /more than 65536/],
     ["another version", head.replace('"trace":3', '"trace":4'), /is not 3/],
@@ -230,7 +230,7 @@ describe("lines", () => {
     ["an event without its field", event.replace(',"link":"one"', ""), /line.event.link is missing/],
     ["an inherited name for an event", event.replace("linkUp", "toString"), /line.event.tag is none of/],
     ["an epoch below zero", event.replace('"epoch":0', '"epoch":-1'), /no whole number/],
-    ["a time that is none", event.replace('"atMs":1', '"atMs":"1"'), /no time/],
+    ["a time that is none", event.replace('"atMs":1', '"atMs":"1"'), /not a time/],
   ])("that have %s are refused", (_, line, says) => {
     expect(() => parseTraceLine(line)).toThrow(says);
     expect(() => parseTraceLine(line)).toThrow(TraceFailure);
@@ -238,7 +238,7 @@ describe("lines", () => {
 });
 
 describe("the command", () => {
-  test("says what it did by its exit status", () => {
+  test("reports the result in its exit status", () => {
     const directory = mkdtempSync(join(tmpdir(), "twinrun-traces-"));
     const run = (): string =>
       execFileSync(process.execPath, [join(import.meta.dirname, "main.ts"), directory], { encoding: "utf8" });

@@ -1,4 +1,4 @@
-/** A model that finds nothing proves little. `make model` explores the switch with the product's rules. */
+/** Mutation tests for the cutover model. `make model` explores it with the production rules. */
 import { describe, expect, test } from "@jest/globals";
 import { exploreSwitch } from "./explore.ts";
 import { switchMutants } from "./mutants.ts";

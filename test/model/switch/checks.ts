@@ -1,8 +1,8 @@
-/** What must hold in the switch, whatever fails. Each check throws a Violation. */
+/** Invariants of live protection's cutover (the switch). Each check throws a Violation. */
 import { Violation } from "../search.ts";
 import { awaitsStart, hasMemory, isSeenAtSource, type Role, type SwitchWorld } from "./world.ts";
 
-/** After every move. A guest that can be seen writes, so the other side falls behind. */
+/** Runs after every move. A visible guest writes, so the other side falls behind. */
 export function checkGuests(world: SwitchWorld): void {
   const isAtSource = isSeenAtSource(world);
   const isAtTarget = world.target.qemu === "seen";
@@ -12,7 +12,7 @@ export function checkGuests(world: SwitchWorld): void {
   if (isAtSource || isAtTarget) {
     const role = isAtSource ? "source" : "target";
     if (!hasEveryWrite(world, role)) {
-      throw new Violation(`the guest goes on at the ${role} without a write that a client has seen`);
+      throw new Violation(`the guest resumes at the ${role} without a write that a client has seen`);
     }
     if ((world.record?.owner ?? "source") !== role) {
       throw new Violation(`the guest is seen at the ${role} while the record names the other side`);
@@ -50,18 +50,18 @@ export function checkOutcome(world: SwitchWorld, outcome: "Moved" | "Stayed"): v
     throw new Violation(`the source reports ${outcome} after ${world.outcome}`);
   }
   if (outcome === "Stayed" && world.source.qemu !== "none" && !isSeenAtSource(world)) {
-    throw new Violation("the source reports Stayed and leaves the guest standing still");
+    throw new Violation("the source reports Stayed and leaves the guest paused");
   }
 }
 
-/** Before a QEMU dies by a fault: notes whether the guest may lose its memory by that. */
+/** Records whether a fault that is about to kill a QEMU may cost the guest its memory. */
 export function noteDeath(world: SwitchWorld, role: Role): void {
   const { source, target, record } = world;
   if (role === "source") {
     const mayTargetRun = hasMemory(target) && (record?.peerState === "InSync" || record?.owner === "target");
     world.mayBoot ||= source.qemu !== "none" && !mayTargetRun;
   } else {
-    // A target that has started its guest may open the output before it hears of the death.
+    // A target that has started its guest may open the output before it detects the death.
     world.mayBoot ||= hasMemory(target) && (source.qemu === "none" || !awaitsStart(target));
   }
 }

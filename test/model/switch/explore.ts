@@ -1,4 +1,6 @@
-/** Explores every world of the switch that can be reached. From each of them it has to come to an end without another fault. */
+/**
+ * Exhaustive model checker for live protection's cutover. It must be able to finish from every world without another fault.
+ */
 import { hashText } from "../fingerprint.ts";
 import { type Finding, Search, type Searched } from "../search.ts";
 import {
@@ -85,7 +87,7 @@ export function exploreSwitch(
   };
 }
 
-/** Every fate that the guest can keep for good after all the faults of `configuration`, sorted. Throws if a rule is broken. */
+/** Lists the guest's possible final outcomes after all faults of `configuration`, sorted. Throws on a violation. */
 export function listFates(configuration: SwitchConfiguration): string[] {
   const search = createSearch(configuration, productionSwitchRules, (world) =>
     world.faultsLeft === 0 ? tellFate(world) : "",

@@ -1,4 +1,4 @@
-/** What becomes of the guest after one fault at a given moment: exactly these fates can be, in every order of what follows. */
+/** The exact set of possible guest outcomes after one fault at a given moment, over all interleavings. */
 import { expect, test } from "@jest/globals";
 import { listFates } from "./explore.ts";
 import { type SwitchFault } from "./moves.ts";
@@ -22,28 +22,28 @@ const moments = {
   "when the target's guest is seen": ({ source, target }) => target.qemu === "seen" && source.isFrozen,
 } satisfies Record<string, (world: SwitchWorld) => boolean>;
 
-type Row = readonly [fault: SwitchFault, moment: keyof typeof moments, fates: readonly Fate[]];
+type Row = readonly [fault: SwitchFault, moment: keyof typeof moments, outcomes: readonly Fate[]];
 
-const STAYS = "goes on at the source";
-const MOVES = "goes on at the target";
+const STAYS = "resumes at the source";
+const MOVES = "resumes at the target";
 
 const whileAway: readonly Row[] = [
   ["the source's agent dies", "during the copy", [STAYS]],
   ["the source's agent dies", "while the last of the state is sent", [STAYS]],
   ["the source's agent dies", "when the target has everything, before the freeze", [STAYS]],
-  ["the source's agent dies", "after the freeze, before declareInSync is sent", ["stands still"]],
+  ["the source's agent dies", "after the freeze, before declareInSync is sent", ["is paused"]],
   ["the source's agent dies", "after declareInSync, before handOver", [MOVES]],
   ["the source's agent dies", "after handOver, before the target's guest is started", [MOVES]],
   ["the source's node dies", "during the copy", ["is down"]],
   ["the source's node dies", "after declareInSync, before handOver", [MOVES]],
-  ["the target's agent dies", "after handOver, before the target's guest is started", ["stands still"]],
+  ["the target's agent dies", "after handOver, before the target's guest is started", ["is paused"]],
   ["the target's node dies", "during the copy", [STAYS]],
-  ["the target's node dies", "after declareInSync, before handOver", [STAYS, "stands still"]],
-  ["the target's node dies", "after handOver, before the target's guest is started", ["stands still"]],
-  ["the quorum goes away", "before the source has a record", [STAYS]],
-  ["the quorum goes away", "during the copy", [STAYS]],
-  ["the quorum goes away", "while declareInSync is on its way", [STAYS]],
-  ["the quorum goes away", "after declareInSync, before handOver", ["stands still"]],
+  ["the target's node dies", "after declareInSync, before handOver", ["is paused", STAYS]],
+  ["the target's node dies", "after handOver, before the target's guest is started", ["is paused"]],
+  ["the quorum goes down", "before the source has a record", [STAYS]],
+  ["the quorum goes down", "during the copy", [STAYS]],
+  ["the quorum goes down", "while declareInSync is on its way", [STAYS]],
+  ["the quorum goes down", "after declareInSync, before handOver", ["is paused"]],
 ];
 
 const inTheEnd: readonly Row[] = [
@@ -64,14 +64,14 @@ const inTheEnd: readonly Row[] = [
   ["the target's agent dies", "after handOver, before the target's guest is started", [MOVES]],
   ["the target's node dies", "after declareInSync, before handOver", ["boots at the target", STAYS]],
   ["the target's node dies", "after handOver, before the target's guest is started", ["boots at the target"]],
-  ["the quorum goes away", "before the source has a record", [MOVES]],
-  ["the quorum goes away", "after declareInSync, before handOver", [STAYS, MOVES]],
-  ["the operator calls the source off", "after handOver, before the target's guest is started", [MOVES]],
+  ["the quorum goes down", "before the source has a record", [MOVES]],
+  ["the quorum goes down", "after declareInSync, before handOver", [STAYS, MOVES]],
+  ["the operator cancels the source", "after handOver, before the target's guest is started", [MOVES]],
 ];
 
 const once = ([fault, moment]: Row) => ({ faults: [fault], when: moments[moment], faultsMax: 1, attemptsMax: 1 });
 
-test.each(whileAway)("%s %s, and stays away: the guest %j", (...row) => {
+test.each(whileAway)("%s %s, and stays down: the guest %j", (...row) => {
   expect(listFates({ ...once(row), isForGood: true })).toEqual(row[2]);
 });
 
@@ -79,7 +79,7 @@ test.each(inTheEnd)("%s %s: in the end the guest %j", (...row) => {
   expect(listFates(once(row))).toEqual(row[2]);
 });
 
-test("a person lets the guest go on at the source if the target's node is lost for good after handOver", () => {
+test("an override resumes the guest at the source if the target's node is permanently lost after handOver", () => {
   const row: Row = ["the target's node dies", "after handOver, before the target's guest is started", [STAYS]];
   expect(listFates({ ...once(row), isForGood: true, hasPerson: true })).toEqual(row[2]);
 });

@@ -1,4 +1,4 @@
-/** Everything that can happen next in the world of the switch: the steps of all parties, and the faults. */
+/** Transitions of the cutover model: the steps of all parties, and the faults. */
 import { type QuorumEvent } from "../../../src/live-protection/core/switch/switch.ts";
 import { type QuorumChange, type QuorumDecision } from "../../../src/replication/core/quorum-record.ts";
 import { checkBoot, checkGuests, noteDeath } from "./checks.ts";
@@ -16,7 +16,7 @@ import { type Request, type Role, type SwitchRules, type SwitchWorld } from "./w
 
 export type SwitchMove = {
   readonly says: string;
-  /** Whether it happens sooner or later once it is possible. */
+  /** True if it eventually happens once it is enabled. */
   readonly isFair: boolean;
   readonly isFault: boolean;
   readonly change: (world: SwitchWorld, rules: SwitchRules) => void;
@@ -25,11 +25,11 @@ export type SwitchMove = {
 export type Circumstances = {
   readonly faults: readonly SwitchFault[];
   readonly attemptsMax: number;
-  /** Faults happen only in worlds of which this holds. */
+  /** Restricts faults to worlds that satisfy this predicate. */
   readonly when?: (world: SwitchWorld) => boolean;
-  /** Whether an agent, a node or a quorum that has failed never returns. */
+  /** A failed agent, node or quorum never returns. */
   readonly isForGood?: boolean;
-  /** Whether a person gives the guest back to the source while the target's node is down, knowing that it never ran there. */
+  /** An administrator may force the guest back to the source while the target's node is down, if it never ran there. */
   readonly hasPerson?: boolean;
 };
 
@@ -55,7 +55,7 @@ export function makeSwitchMove(world: SwitchWorld, move: SwitchMove, rules: Swit
   world.faultsLeft -= Number(move.isFault);
   const { record, strays } = world;
   if (strays.length > 0) {
-    // A request is forgotten once the record has moved on and the quorum would not carry it out.
+    // A request is dropped once the record has changed and the quorum would not apply it.
     world.strays = strays.filter((request) => {
       const decision = rules.decide(record, request);
       return request.expectedVersion === (record?.version ?? 0) || (decision.tag === "granted" && decision.changed);
@@ -92,10 +92,10 @@ function addMigratorSteps(moves: SwitchMove[], world: SwitchWorld, role: Role): 
     return;
   }
   for (const event of news) {
-    add(`the ${role} hears ${event}`, (after, rules) => deliver(after, role, event, rules));
+    add(`the ${role} receives ${event}`, (after, rules) => deliver(after, role, event, rules));
   }
   if (question?.tag === "answer") {
-    add(`the ${role} gets the quorum's answer`, (after, rules) => {
+    add(`the ${role} gets the quorum's response`, (after, rules) => {
       after[role].question = undefined;
       deliver(after, role, question.event, rules);
     });
@@ -108,14 +108,14 @@ function decide(world: SwitchWorld, request: Request, rules: SwitchRules): Quoru
   const decision = rules.decide(world.record, request);
   if (decision.tag === "granted" && decision.changed) {
     world.record = decision.record;
-    // A source that has not heard of its QEMU's death yet takes the guest back in good faith.
+    // A source that has not detected its QEMU's death yet legitimately takes the guest back.
     world.mayBoot ||=
       request.change.tag === "runAlone" && request.trustsQemu && world[request.by as Role].qemu === "none";
   }
   return decision;
 }
 
-/** A change that an engine or a person asks for. Its faults are the matter of the pair's model. */
+/** Applies a change by an engine or an administrator. Its faults are covered by the pair's model. */
 function changeRecord(world: SwitchWorld, by: Role, change: QuorumChange, rules: SwitchRules): void {
   const expectedVersion = world.record?.version ?? 0;
   decide(
@@ -221,7 +221,7 @@ function boot(world: SwitchWorld, role: Role): void {
   }
 }
 
-/** What the link carries, as opposed to what a migrator hears of its own node. */
+/** Events that arrive over the link, as opposed to local ones. */
 const MESSAGES = { source: ["loaded", "targetRuns"], target: ["granted"] };
 
 const listSideSteps = (role: Role): readonly Possible[] => [
@@ -241,7 +241,7 @@ const listSideSteps = (role: Role): readonly Possible[] => [
     (world) => readRecord(world, role),
   ),
   fair(
-    `the ${role} finds the quorum away`,
+    `the ${role} finds the quorum down`,
     (world) => isUnserved(world, role) && world.isQuorumAway,
     (world) => turnAway(world, role),
   ),
@@ -285,7 +285,7 @@ const COPY_STEPS: readonly Possible[] = [
     },
   ),
   fair(
-    "the target's QEMU has it all",
+    "the target's QEMU has loaded the state",
     ({ target }) => target.qemu === "filling" && target.link !== "closed",
     ({ target }) => {
       target.qemu = "loaded";
@@ -294,7 +294,7 @@ const COPY_STEPS: readonly Possible[] = [
     },
   ),
   fair(
-    "the source's QEMU goes on by itself",
+    "the source's QEMU resumes by itself",
     ({ source }) => source.qemu === "waits" && !source.isFrozen && source.link !== "open",
     resumeSource,
   ),
@@ -318,7 +318,7 @@ const AFTERMATH_STEPS: readonly Possible[] = [
     (world) => boot(world, "target"),
   ),
   fair(
-    "the operator removes the order",
+    "the operator removes the migration spec",
     ({ outcome, order }) => outcome !== undefined && order !== "removed",
     (world) => {
       world.order = "removed";
@@ -343,7 +343,7 @@ const AFTERMATH_STEPS: readonly Possible[] = [
     (world) => boot(world, "source"),
   ),
   fair(
-    "a person gives the guest to the source",
+    "an override gives the guest to the source",
     ({ source, target, record, hasArrived, isQuorumAway }, { hasPerson = false }) =>
       hasPerson &&
       target.away === "node" &&
@@ -373,13 +373,13 @@ const listSideFaults = <Name extends Role>(role: Name) =>
     [`the ${role}'s QEMU dies`, (world) => world[role].qemu !== "none", (world) => loseQemu(world, role)],
     [`the ${role}'s node dies`, (world) => world[role].away !== "node", (world) => loseNode(world, role)],
     [
-      `the ${role}'s question is not delivered`,
+      `the ${role}'s call is not delivered`,
       (world) => isUnserved(world, role) || findReading(world, role) !== undefined,
       (world) => turnAway(world, role),
     ],
     [`the ${role}'s request times out`, (world) => awaitsDecision(world, role), (world) => timeOut(world, role)],
     [
-      `the ${role} takes the link for lost`,
+      `the ${role} considers the link lost`,
       (world) => world[role].link === "open",
       (world) => tellLinkLost(world, role),
     ],
@@ -396,10 +396,10 @@ const FAULT_ROWS = [
       target.link = "broken";
     },
   ],
-  ["the quorum goes away", ({ isQuorumAway }) => !isQuorumAway, (world) => (world.isQuorumAway = true)],
+  ["the quorum goes down", ({ isQuorumAway }) => !isQuorumAway, (world) => (world.isQuorumAway = true)],
   ["somebody cancels the migration in QEMU", ({ source }) => source.qemu === "waits" && !source.isFrozen, resumeSource],
   [
-    "the operator calls the source off",
+    "the operator cancels the source",
     ({ order, outcome }) => order === "stands" && outcome === undefined,
     (world) => {
       world.order = "sourceCalledOff";
@@ -407,7 +407,7 @@ const FAULT_ROWS = [
     },
   ],
   [
-    "the operator calls the target off too early",
+    "the operator cancels the target too early",
     ({ order, outcome }) => order !== "targetCalledOff" && outcome === undefined,
     (world) => {
       world.order = "targetCalledOff";

@@ -1,4 +1,4 @@
-/** Rules of the switch that are broken on purpose. Model and simulation have to find each of them. */
+/** Mutants of the cutover rules. The model and the simulation must detect each of them. */
 import {
   type MigrationSource,
   type SourceEffect,
@@ -23,11 +23,11 @@ import { type SwitchRules } from "./world.ts";
 export type SwitchMutant = {
   readonly rule: string;
   readonly rules: Partial<SwitchRules>;
-  /** The faults that bring it to light. */
+  /** The faults that expose it. */
   readonly faults: readonly SwitchFault[];
-  /** How many of them it takes, if not one of each. */
+  /** The number of faults needed, if not one of each. */
   readonly faultsMax?: number;
-  /** What the model says of it then. */
+  /** The expected violation message. */
   readonly finds: RegExp;
 };
 
@@ -59,7 +59,7 @@ export const switchMutants: readonly SwitchMutant[] = [
     finds: BOTH_RUN,
   },
   {
-    rule: "a source that has gone on before it was frozen is handed over",
+    rule: "a source that has resumed before it was frozen is handed over",
     rules: {
       stepSource: (source, event) =>
         stepSource(source, source.phase === "freezing" && event.tag === "failed" ? { tag: "frozen" } : event),
@@ -68,7 +68,7 @@ export const switchMutants: readonly SwitchMutant[] = [
     finds: /without a write/,
   },
   {
-    rule: "the source is let go on a record that names it, without runAlone",
+    rule: "the source is resumed on a record that names it, without runAlone",
     rules: {
       stepSource: (source: MigrationSource, event: SourceEvent): SourceStep => {
         const done = stepSource(source, event);
@@ -95,7 +95,7 @@ export const switchMutants: readonly SwitchMutant[] = [
     finds: BOTH_RUN,
   },
   {
-    rule: "a new migrator lets a frozen source go without asking",
+    rule: "a new migrator resumes a frozen source without a quorum request",
     rules: { startSource: (identity, found) => startSource(identity, found === "frozen" ? "begun" : found) },
     faults: ["the source's agent dies"],
     finds: BOTH_RUN,
@@ -173,7 +173,7 @@ export const switchMutants: readonly SwitchMutant[] = [
     finds: BOTH_RUN,
   },
   {
-    rule: "a new migrator takes a loaded guest for one that has arrived",
+    rule: "a new migrator mistakes a loaded guest for one that has arrived",
     rules: {
       startTarget: (identity, stage, hasQemu) => startTarget(identity, stage === "loaded" ? "arrived" : stage, hasQemu),
     },
@@ -201,7 +201,7 @@ export const switchMutants: readonly SwitchMutant[] = [
     finds: /its memory could have been kept/,
   },
   {
-    rule: "a target does not look at the record while it receives",
+    rule: "a target does not poll the record while it receives",
     rules: {
       stepTarget: (target, event) =>
         stepTarget(

@@ -1,6 +1,6 @@
 /**
- * What a migrator does around its machine, restated: how it starts, and what each effect does to marks, QEMU and link. Every function
- * changes the world that it is given.
+ * Model of a migrator's shell: its startup, and each effect's result on markers, QEMU and the link. Every function
+ * mutates the given world.
  */
 import { unreachable } from "../../../src/lib/assert.ts";
 import {
@@ -54,7 +54,7 @@ const TARGET_ACTS: ActsOf<TargetEffect> = {
 
 const otherRole = (role: Role): Role => (role === "source" ? "target" : "source");
 
-/** News reaches only a migrator that runs now. Its successor has to find out by itself. */
+/** Events reach only a running migrator. Its successor must discover the state itself. */
 export function tell<News extends string>(
   side: { machine: unknown; news: readonly News[] },
   news: NoInfer<News>,
@@ -99,7 +99,7 @@ function forgetAttempt(world: SwitchWorld, role: Role): void {
   }
 }
 
-/** The migrator's process ends. A request that it has sent stays on its way. */
+/** Ends the migrator's process. A request that it has sent stays in flight. */
 export function endMigrator(world: SwitchWorld, role: Role): void {
   const side = world[role];
   abandonQuestion(world, role);
@@ -125,7 +125,7 @@ export function hangUp(world: SwitchWorld, role: Role): void {
 
 const FAILED: SourceEvent = { tag: "failed", stay: { reason: "Interrupted", message: "" } };
 
-/** Gives the machine one event. */
+/** Delivers one event to the state machine. */
 export function deliver(
   world: SwitchWorld,
   role: Role,
@@ -161,7 +161,9 @@ function followTarget(world: SwitchWorld, { target, effects }: TargetStep): void
   hurry(world, "target");
 }
 
-/** Questions and hanging up need no move of their own: a death before them is a death after them with a request that is lost. */
+/**
+ * Quorum calls and disconnects need no separate move: a crash before them equals a crash after them with a lost request.
+ */
 function hurry(world: SwitchWorld, role: Role): void {
   const [next] = world[role].acts;
   if (next === "hangUp" || typeof next === "object") {
@@ -169,7 +171,6 @@ function hurry(world: SwitchWorld, role: Role): void {
   }
 }
 
-/** Carries out the migrator's next act. */
 export function carryOutAct(world: SwitchWorld, role: Role): void {
   const [act, ...rest] = world[role].acts;
   world[role].acts = rest;
@@ -184,7 +185,7 @@ export function carryOutAct(world: SwitchWorld, role: Role): void {
 function putQuestion(world: SwitchWorld, role: Role, effect: QuorumEffect): void {
   const side = world[role];
   if (side.question !== undefined) {
-    throw new Violation(`the ${role} has two questions to the quorum under way`);
+    throw new Violation(`the ${role} has two quorum calls in flight`);
   }
   if (effect.tag === "ask") {
     side.question = { tag: "ask", request: { ...effect.request, trustsQemu: side.machine?.hasQemu === true } };
@@ -193,7 +194,7 @@ function putQuestion(world: SwitchWorld, role: Role, effect: QuorumEffect): void
   }
 }
 
-/** A read is served at once. One that reaches the quorum later is the same as one that is served again before its answer arrives. */
+/** A read is served immediately. A delayed one is modelled by serving it again before its response arrives. */
 export function readRecord(world: SwitchWorld, role: Role): void {
   const { record, isQuorumAway, target } = world;
   world[role].question = {

@@ -1,9 +1,10 @@
 /**
- * The world in which the switch of live protection is explored (explore.ts) and simulated (test/sim/switch-life.ts): two nodes,
- * each with a QEMU and a migrator, their link, the quorum and the operator. The product's code decides what migrators and quorum do.
+ * State of the model of live protection's cutover (the switch), shared by explore.ts and test/sim/switch-life.ts: two
+ * nodes, each with a QEMU and a migrator, their link, the quorum and the operator. Migrators and quorum run the
+ * production rules.
  *
- * A guest that can be seen is taken to write at once, and a client to see that. So the world counts no writes, and only knows which
- * side has all of them.
+ * A visible guest is assumed to write immediately, and a client to observe that. So the model does not count writes,
+ * and only tracks which side has all of them.
  */
 import { type MigrationSource, startSource, stepSource } from "../../../src/live-protection/core/switch/source.ts";
 import {
@@ -29,7 +30,7 @@ export type SwitchRules = typeof productionSwitchRules;
 /** The nodes are named after their roles. */
 export type Role = "source" | "target";
 
-/** What a migrator does in one go. It can die between any two of these. */
+/** An atomic action of a migrator, which can crash between any two. */
 export type Act =
   | QuorumEffect
   | "hangUp"
@@ -50,30 +51,30 @@ export type SourceNews = "loaded" | "frozen" | "failed" | "qemuDied" | "targetRu
 export type TargetNews = "loaded" | "granted" | "linkLost" | "qemuDied" | "calledOff" | "started";
 
 export type Request = QuorumRequest & {
-  /** Whether its sender took its own QEMU to be alive. */
+  /** True if the sender believed its own QEMU to be alive. */
   readonly trustsQemu: boolean;
 };
 
 export type Question =
   | { readonly tag: "ask"; readonly request: Request }
-  /** The quorum has done its part, and the answer is on its way. */
+  /** The quorum has decided, and the response is in flight. */
   | { readonly tag: "answer"; readonly event: QuorumEvent };
 
 type Side<Machine, News> = {
-  /** What has died and not yet returned. */
+  /** The component that has failed and not yet returned. */
   away: "agent" | "node" | undefined;
   attempt: number;
   /** Undefined while no migrator runs. */
   machine: Machine | undefined;
   migratorsCount: number;
-  /** Carried out in their order, and before the machine gets its next event. */
+  /** Run in order, before the state machine gets its next event. */
   acts: readonly Act[];
-  /** What has happened or was sent, and has not reached the machine yet. It arrives in any order. */
+  /** Events that have not reached the state machine yet. They arrive in any order. */
   news: readonly News[];
   question: Question | undefined;
   /** This side's end. `broken`: nothing gets through any more, and the migrator has not noticed. */
   link: "closed" | "waiting" | "open" | "broken";
-  /** Kept like a mark, so no other migrator runs in this attempt unless the node is booted. */
+  /** Stored like a marker, so no other migrator runs in this attempt unless the node reboots. */
   outcome: "Moved" | "Stayed" | undefined;
 };
 
@@ -86,14 +87,14 @@ export type Source = Side<MigrationSource, SourceNews> & {
 
 export type Target = Side<MigrationTarget, TargetNews> & {
   /**
-   * `filling`: the last of the state is on its way. `ahead`: the guest runs, and nobody sees it. `held`: the same, and QEMU has
-   * answered the migrator's `cont`.
+   * `filling`: the last of the state is in transit. `ahead`: the guest runs with its output buffered. `held`: the same,
+   * and QEMU has acknowledged the migrator's `cont`.
    */
   qemu: "none" | "empty" | "filling" | "loaded" | "ahead" | "held" | "seen";
   mark: TargetStage;
-  /** Whether a copy of the disks was finished, and no other begun. */
+  /** True if a disk copy has finished and no other has started. */
   hasDisks: boolean;
-  /** Whether the engine that follows the migrator has been granted `runAlone`. */
+  /** True if the engine that follows the migrator has been granted `runAlone`. */
   isAlone: boolean;
 };
 
@@ -101,22 +102,22 @@ export type SwitchWorld = {
   readonly source: Source;
   readonly target: Target;
   record: QuorumRecord | undefined;
-  /** Requests for whose answer nobody waits. They may be carried out at any time, or never. */
+  /** Abandoned requests. They may be applied at any time, or never. */
   strays: readonly Request[];
   isQuorumAway: boolean;
   attempt: number;
-  /** `targetCalledOff` is against the operator's rule: the source has no outcome yet. `removed` follows the rule. */
+  /** The migration spec. `targetCalledOff` breaks the operator's rule by cancelling before the source has an outcome. */
   order: "stands" | "sourceCalledOff" | "targetCalledOff" | "removed";
   /** The source's outcome of this attempt, as the operator has it. */
   outcome: "Moved" | "Stayed" | undefined;
   faultsLeft: number;
 
   // Only the checks read the rest.
-  /** Which side has every write that a client has seen. */
+  /** The side with every write that a client has seen. */
   latest: Role | "both";
-  /** Whether the target has ever decided to keep the guest. */
+  /** True if the target has ever decided to keep the guest. */
   hasArrived: boolean;
-  /** Whether a fault has taken the only copy of the memory that was allowed to run. */
+  /** True if a fault has destroyed the only copy of the memory that was allowed to run. */
   mayBoot: boolean;
   hasBooted: boolean;
 };
@@ -163,17 +164,17 @@ export const awaitsStart = ({ qemu }: Target): boolean => qemu === "loaded" || q
 export const hasMemory = (target: Target): boolean =>
   awaitsStart(target) || target.qemu === "held" || target.qemu === "seen";
 
-export type Fate = `${"goes on" | "boots"} at the ${Role}` | "stands still" | "is down";
+export type Fate = `${"resumes" | "boots"} at the ${Role}` | "is paused" | "is down";
 
-/** What has become of the guest, as its clients see it. */
+/** Returns the guest's state as its clients see it. */
 export function tellFate(world: SwitchWorld): Fate {
   if (isSeenAtSource(world)) {
-    return world.hasBooted ? "boots at the source" : "goes on at the source";
+    return world.hasBooted ? "boots at the source" : "resumes at the source";
   }
   if (world.target.qemu === "seen") {
-    return world.hasBooted ? "boots at the target" : "goes on at the target";
+    return world.hasBooted ? "boots at the target" : "resumes at the target";
   }
-  return world.source.qemu === "none" ? "is down" : "stands still";
+  return world.source.qemu === "none" ? "is down" : "is paused";
 }
 
 /** The guest runs on the side that the source has reported, both migrators have ended, and no other QEMU is left. */
@@ -188,11 +189,11 @@ export function isSettled(world: SwitchWorld): boolean {
   );
 }
 
-/** A target that is called off too early may leave a frozen source behind, so no end is promised then. */
+/** A target that is cancelled too early may leave the source frozen, so termination is not guaranteed. */
 export const isEndForfeited = ({ order, outcome }: SwitchWorld): boolean =>
   order === "targetCalledOff" && outcome === undefined;
 
-/** A world in a line. */
+/** Formats a world as one line. */
 export function describeSwitch({ record, source, target }: SwitchWorld): string {
   const quorum = record === undefined ? "no record" : `v${record.version} ${record.owner} ${record.peerState}`;
   const tell = ({ machine, outcome, away, qemu }: Source | Target): string =>
@@ -201,14 +202,13 @@ export function describeSwitch({ record, source, target }: SwitchWorld): string 
 }
 
 /**
- * The same text for worlds from which the same can follow. The rules compare versions and nonces only for equality, so a version is
- * written as the present one, the one before or an older one, and a nonce as that of a living migrator or not. That leaves a finite
- * number of worlds, however many faults there are.
+ * Encodes a world canonically. The rules compare versions and nonces only for equality, so a version is encoded as
+ * current, previous or older, and a nonce as live or not. That keeps the state space finite for any number of faults.
  */
 export function encodeSwitch(world: SwitchWorld): string {
   const { source, target, record, strays } = world;
   const last = record === undefined ? "" : writeRequestId(world, record.lastRequestId);
-  // Of equal requests of dead migrators only one can be carried out.
+  // Of equal requests of dead migrators only one can be applied.
   const late = [...new Set(strays.map((request) => writeRequest(world, request)))].sort();
   const flags = [source.isFrozen, target.hasDisks, target.isAlone, world.isQuorumAway];
   const known = [world.hasArrived, world.mayBoot, world.hasBooted];
@@ -243,7 +243,7 @@ function writeQuestion(world: SwitchWorld, question: Question | undefined): stri
   return `${told.tag}${"record" in told ? writeRecord(world, told.record) : ""}`;
 }
 
-/** Goes through all fields, so that one which a machine gains is not missed. Why a guest stays decides nothing. */
+/** Iterates over all fields, so that new ones are not missed. The abort reason does not affect behaviour. */
 function writeMachine(world: SwitchWorld, machine: MigrationSource | MigrationTarget | undefined): string {
   let text = "";
   for (const name in machine) {
