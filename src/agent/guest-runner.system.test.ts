@@ -81,7 +81,7 @@ function listHeard(tag: AgentMessage["tag"]): readonly AgentMessage[] {
 }
 
 const disks = [{ id: "disk0", path: "/new" }];
-const SHUT_DOWN = { tag: "exiting", reason: "ended", message: "the guest switched itself off" } as const;
+const SHUT_DOWN = { tag: "exiting", reason: "ended", message: "the VM was shut down from inside" } as const;
 
 test("an engine without a QEMU makes room for one that knows the disks that are assigned now", async () => {
   const runner = await startRunner();

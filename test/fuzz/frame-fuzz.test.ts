@@ -135,8 +135,8 @@ describe("corpus", () => {
     { wrong: "a zero run of no pages", bytes: frame(3, [u32(1, 7, 0)]), code: "BadFrame", says: ["0", "7"] },
     { wrong: "a zero run past the last page", bytes: frame(3, [u32(1, 2, 0xffffffff)]), code: "BadFrame" },
 
-    { wrong: "filling", bytes: frame(4, [u8(0, 1, 0, 0, 0, 0, 0, 0), u64(0n), some(1)]), code: "BadFrame" },
-    { wrong: "filling at its end", bytes: frame(4, [u8(0, 0, 0, 0, 0, 0, 0, 1), u64(0n), some(1)]), code: "BadFrame" },
+    { wrong: "padding", bytes: frame(4, [u8(0, 1, 0, 0, 0, 0, 0, 0), u64(0n), some(1)]), code: "BadFrame" },
+    { wrong: "padding at its end", bytes: frame(4, [u8(0, 0, 0, 0, 0, 0, 0, 1), u64(0n), some(1)]), code: "BadFrame" },
     { wrong: "a write at 2^53", bytes: frame(4, [disk(0), u64(2n ** 53n - 1n), some(9)]), code: "BadFrame" },
     { wrong: "a write at 2^64 - 1", bytes: frame(4, [disk(0), u64(2n ** 64n - 1n), some(9)]), code: "BadFrame" },
     { wrong: "zeros of no length", bytes: frame(5, [disk(0), u64(0n, 0n)]), code: "BadFrame", says: /0 bytes/ },
@@ -149,7 +149,7 @@ describe("corpus", () => {
     { wrong: "a hash too few", bytes: frame(8, [u32(0, 0, 2), some(16)]), code: "BadFrame", says: /2 hashes/ },
     { wrong: "hashes past the last", bytes: frame(8, [u32(0, 0xffffffff, 2), some(32)]), code: "BadFrame" },
     { wrong: "granules of no size", bytes: frame(9, [u32(0, 0)]), code: "BadFrame", says: [] },
-    { wrong: "disk 256", bytes: frame(10, [u32(256)]), code: "BadFrame", says: /filling/ },
+    { wrong: "disk 256", bytes: frame(10, [u32(256)]), code: "BadFrame", says: /padding/ },
 
     {
       wrong: "page deltas outside of an epoch",

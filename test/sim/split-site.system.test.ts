@@ -12,7 +12,7 @@ type Happening = readonly [FaultName, NodeName];
 type Row = {
   readonly when: string;
   readonly faults: readonly Happening[];
-  readonly answers: NodeName | "nobody";
+  readonly servedBy: NodeName | "nobody";
   /** Both could continue and the healthier one should, but a slow quorum response may let the other win. */
   readonly isLikely?: boolean;
 };
@@ -32,51 +32,51 @@ const quorum: Happening = ["quorumDown", "a"];
 
 /** The guest runs in the north, node a. */
 const rows: readonly Row[] = [
-  { when: "the north is lost", faults: [north], answers: "b" },
-  { when: "the south is lost", faults: [south], answers: "a" },
-  { when: "the sites are cut from one another", faults: [cut], answers: "a" },
-  { when: "the quorum is lost", faults: [quorum], answers: "a" },
-  { when: "the north is lost, then the line is cut", faults: [north, cut], answers: "b" },
-  { when: "the north is lost, then the quorum", faults: [north, quorum], answers: "b" },
-  { when: "the south is lost, then the line is cut", faults: [south, cut], answers: "a" },
-  { when: "the south is lost, then the quorum", faults: [south, quorum], answers: "a" },
-  { when: "cut, then the north is lost, which goes on alone", faults: [cut, north], answers: "nobody" },
-  { when: "cut, then the south is lost", faults: [cut, south], answers: "a" },
-  { when: "cut, then the quorum is lost", faults: [cut, quorum], answers: "a" },
-  { when: "the quorum is lost, then the north", faults: [quorum, north], answers: "nobody" },
-  { when: "the quorum is lost, then the south", faults: [quorum, south], answers: "nobody" },
-  { when: "the quorum is lost, then the line is cut", faults: [quorum, cut], answers: "nobody" },
-  { when: "both sites are lost, and start from cold", faults: [north, south], answers: "nobody" },
-  { when: "the north is impaired, then cut", faults: [["impaired", "a"], cut], answers: "b", isLikely: true },
-  { when: "the south is impaired, then cut", faults: [["impaired", "b"], cut], answers: "a", isLikely: true },
+  { when: "the north is lost", faults: [north], servedBy: "b" },
+  { when: "the south is lost", faults: [south], servedBy: "a" },
+  { when: "the sites are cut from one another", faults: [cut], servedBy: "a" },
+  { when: "the quorum is lost", faults: [quorum], servedBy: "a" },
+  { when: "the north is lost, then the line is cut", faults: [north, cut], servedBy: "b" },
+  { when: "the north is lost, then the quorum", faults: [north, quorum], servedBy: "b" },
+  { when: "the south is lost, then the line is cut", faults: [south, cut], servedBy: "a" },
+  { when: "the south is lost, then the quorum", faults: [south, quorum], servedBy: "a" },
+  { when: "cut, then the north is lost, which goes on alone", faults: [cut, north], servedBy: "nobody" },
+  { when: "cut, then the south is lost", faults: [cut, south], servedBy: "a" },
+  { when: "cut, then the quorum is lost", faults: [cut, quorum], servedBy: "a" },
+  { when: "the quorum is lost, then the north", faults: [quorum, north], servedBy: "nobody" },
+  { when: "the quorum is lost, then the south", faults: [quorum, south], servedBy: "nobody" },
+  { when: "the quorum is lost, then the line is cut", faults: [quorum, cut], servedBy: "nobody" },
+  { when: "both sites are lost, and start from cold", faults: [north, south], servedBy: "nobody" },
+  { when: "the north is impaired, then cut", faults: [["impaired", "a"], cut], servedBy: "b", isLikely: true },
+  { when: "the south is impaired, then cut", faults: [["impaired", "b"], cut], servedBy: "a", isLikely: true },
   {
     when: "both are impaired, then cut",
     faults: [["impaired", "a"], ["impaired", "b"], cut],
-    answers: "a",
+    servedBy: "a",
     isLikely: true,
   },
-  { when: "the north is impaired, then the south is lost", faults: [["impaired", "a"], south], answers: "a" },
+  { when: "the north is impaired, then the south is lost", faults: [["impaired", "a"], south], servedBy: "a" },
   {
     when: "the record moves to the other quorum, then the north is lost",
     faults: [["quorumMoved", "a"], north],
-    answers: "b",
+    servedBy: "b",
   },
   {
     when: "the record moves to the other quorum, then cut",
     faults: [["quorumMoved", "a"], cut],
-    answers: "a",
+    servedBy: "a",
     isLikely: true,
   },
 ];
 
 type Seen = {
-  readonly answers: NodeName | "nobody";
+  readonly servedBy: NodeName | "nobody";
   readonly violation: string | undefined;
   readonly recoveredMs: number;
 };
 
 async function runRow({ faults }: Row, seed: number, roundTripMs: number): Promise<Seen> {
-  let answers: Seen["answers"] = "nobody";
+  let servedBy: Seen["servedBy"] = "nobody";
   const plan = (world: World): void => {
     whenProtected(world, () => {
       faults.forEach(([fault, node], index) => {
@@ -88,12 +88,12 @@ async function runRow({ faults }: Row, seed: number, roundTripMs: number): Promi
     world.clock.after(HEALED_MS - SAMPLE_MS, () => {
       const { taken } = world.client;
       world.clock.after(SAMPLE_MS - 10, () => {
-        answers = world.client.taken > taken ? (world.quorum.record?.owner === "b" ? "b" : "a") : "nobody";
+        servedBy = world.client.taken > taken ? (world.quorum.record?.owner === "b" ? "b" : "a") : "nobody";
       });
     });
   };
   const { violation, recoveredMs = 0 } = await new World(seed, { plan, roundTripMs, healedMs: HEALED_MS }).run();
-  return { answers, violation, recoveredMs };
+  return { servedBy, violation, recoveredMs };
 }
 
 function whenProtected(world: World, then: () => void): void {
@@ -111,8 +111,8 @@ describe("two sites", () => {
 
   afterAll(() => {
     const width = Math.max(...rows.map(({ when }) => when.length));
-    const lines = table.map(([when, answers, recoveredMs]) => {
-      return `${when.padEnd(width)}  pass  ${answers.padEnd(6)}  whole again after ${(recoveredMs / 1000).toFixed(1)} s at most\n`;
+    const lines = table.map(([when, servedBy, recoveredMs]) => {
+      return `${when.padEnd(width)}  pass  ${servedBy.padEnd(6)}  whole again after ${(recoveredMs / 1000).toFixed(1)} s at most\n`;
     });
     process.stdout.write(
       `while it lasts clients hear, with ${DISTANCES_MS.join(", ")} ms between the sites\n${lines.join("")}`,
@@ -120,26 +120,26 @@ describe("two sites", () => {
   });
 
   test.each(rows)(
-    "$when: $answers",
+    "$when: $servedBy",
     async (row) => {
       let slowestMs = 0;
       let surprises = 0;
       for (const roundTripMs of DISTANCES_MS) {
         for (let seed = 1; seed <= SEEDS; seed += 1) {
-          const { answers, violation, recoveredMs } = await runRow(row, seed, roundTripMs);
-          surprises += answers === row.answers ? 0 : 1;
-          const expected = row.isLikely === true ? answers : row.answers;
-          expect({ seed, roundTripMs, answers, violation }).toEqual({
+          const { servedBy, violation, recoveredMs } = await runRow(row, seed, roundTripMs);
+          surprises += servedBy === row.servedBy ? 0 : 1;
+          const expected = row.isLikely === true ? servedBy : row.servedBy;
+          expect({ seed, roundTripMs, servedBy, violation }).toEqual({
             seed,
             roundTripMs,
-            answers: expected,
+            servedBy: expected,
             violation: undefined,
           });
           slowestMs = Math.max(slowestMs, recoveredMs);
         }
       }
       expect(surprises).toBeLessThan(0.2 * SEEDS * DISTANCES_MS.length);
-      table.push([row.when, row.answers === "nobody" ? "nobody" : `node ${row.answers}`, slowestMs]);
+      table.push([row.when, row.servedBy === "nobody" ? "nobody" : `node ${row.servedBy}`, slowestMs]);
     },
     300_000,
   );

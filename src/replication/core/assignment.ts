@@ -305,7 +305,7 @@ export type EngineReport = {
   readonly lagMs: number | null;
   readonly heldPacketsCount: number;
   readonly links: readonly LinkFigures[];
-  /** The revision (revision.ts) of the newest connection to the other engine, even if that ended at once; absent before the first. */
+  /** Revision (revision.ts) of the latest connection to the peer, even if it closed immediately; absent before the first. */
   readonly peerRevision?: number | undefined;
   readonly quorums?: readonly QuorumSeatFigures[] | undefined;
   readonly tracker: TrackerMethod | "none";

@@ -15,7 +15,7 @@ export type BalloonStatistics = {
   readonly swappedInBytes?: number | undefined;
 };
 
-/** A QEMU, with the ids of the threads that run its virtual CPUs. All ids are those of the engine's and the agent's pid namespace. */
+/** A QEMU with its vCPU thread ids. All ids are in the engine's and the agent's pid namespace. */
 export type QemuThreads = { readonly pid: number; readonly startTime: string; readonly vcpuThreads: readonly number[] };
 
 export type EngineTotals = {

@@ -71,7 +71,7 @@ export class FrameDecoder {
     this.#allocate = allocate;
   }
 
-  /** The frames that end in `chunk`, in order. The chunk belongs to the decoder from now on: it must not change, and may be freed. */
+  /** The frames that end in `chunk`, in order. The decoder now owns the chunk: it must not change, and may be freed. */
   push(chunk: Uint8Array): readonly Frame[] {
     if (this.#failure !== undefined) {
       throw this.#failure as Error;

@@ -2,7 +2,7 @@
  * A replica's generation: how far the VM's history had come when its disks were last written. It is stored with the disks, so it
  * survives a quorum store that is lost or restored from a backup.
  *
- * Every rule here detects something that cannot happen while the quorum retains its records. A generation that is missing or out of
+ * Each rule detects something that cannot happen while the quorum retains its records. A generation that is missing or out of
  * date, as after a rollback to a release without generations, therefore causes no conflict with the record.
  *
  * An override that a replica has not seen yet is a person's consent to overwrite it.

@@ -25,7 +25,7 @@
  * acknowledgement timeout. The primary then buffers its output and requests arbitration from the quorum; it never decides by
  * itself.
  *
- * A declareInSync that was sent may have been applied even without a response, so from then on only `runAlone` opens the output, or
+ * A sent declareInSync may have been applied even without a response, so from then on only `runAlone` opens the output, or
  * `replacePeer`, its equivalent for a pair with a new peer.
  * Superseding a request is safe because each names its expected version, so one of the two is refused.
  */
@@ -425,7 +425,7 @@ function whileProtected(draft: Draft, event: SideEvent, state: In<"protected">):
   }
 }
 
-/** An override marks the standby as stale, even one that is in sync. It cannot take over until a new session declares it again. */
+/** An override marks the standby as stale, even one in sync. It cannot take over until a new session declares it again. */
 const isDeclared = ({ side }: Draft): boolean => side.record?.peerState !== "Stale";
 
 /** The bulk copy before the first epoch is never resent, so it must have been acknowledged. */

@@ -94,7 +94,7 @@ const aChange = aLenientVariant({
   handOver: { epoch: aNumber },
   replacePeer: { peer: aNode },
   /**
-   * With `reserveWith`, the record is at `to` already, and its nodes are the caller and that one. This is not a separate tag because
+   * With `reserveWith`, the record is at `to` already, and its nodes are the caller and that one. It is not a separate tag because
    * an older quorum closes the connection on an unknown tag, but only refuses this.
    */
   moveAway: { to: aQuorumName, reserveWith: optional(aNode) },

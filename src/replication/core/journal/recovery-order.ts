@@ -177,7 +177,7 @@ export const anOtherSite = anObject({
 
 /** A courier's full status. Each report replaces the previous one. `trouble` is the current error. */
 export type CourierReport = VaultOutlook & {
-  /** `comparing`: the changed blocks are unknown, so hashes are compared with the vault. `standsStill`: stalled. */
+  /** `comparing`: the changed blocks are unknown, so hashes are compared with the vault. `standsStill`: the VM is paused. */
   readonly state: "connecting" | "comparing" | "copying" | "current" | "standsStill";
   /** The latest points as last listed by the vault, newest first; at most 64. */
   readonly points: readonly PointSummary[];

@@ -90,7 +90,7 @@ export type SourcePiece = {
   readonly atMs: number;
   /** The epoch of the pair that ended there; 0 where the guest runs alone. */
   readonly epoch: number;
-  /** diskWrite and diskZero frames (replication/core/frames.ts) in the order of the guest's writes; `bytes` is the file's length. */
+  /** diskWrite and diskZero frames (replication/core/frames.ts) in write order; `bytes` is the file's length. */
   readonly log: SourceFile | null;
   /** The granules to copy from the disks; null: none, so the point is complete. */
   readonly marks: MarksFile | null;

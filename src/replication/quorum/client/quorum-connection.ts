@@ -114,7 +114,7 @@ export class QuorumConnection {
     return answer?.tag === "record" ? { tag: "read", record: answer.record } : { tag: "unreachable", failure };
   }
 
-  /** Removes the record of a guest that is gone; may be repeated. Throws a {@link QuorumFailure} if the removal is not certain. */
+  /** Removes the record of a deleted guest; idempotent. Throws a {@link QuorumFailure} if the removal is not certain. */
   async remove(guest: string): Promise<void> {
     const { answer, failure } = await this.#call({ tag: "remove", guest });
     if (answer?.tag !== "removed") {
