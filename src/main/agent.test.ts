@@ -1,4 +1,4 @@
-/** How the agent's process reads its configuration. src/agent has the tests of an agent that runs. */
+/** Configuration loading of the agent process. Tests of a running agent are in src/agent. */
 import { expect, test } from "@jest/globals";
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";

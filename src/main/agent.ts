@@ -1,8 +1,9 @@
 /**
- * The agent of a host.
+ * Agent entry point.
  *
- * Settings can stand in the file (agent/api/agent-config.ts) or in flags; a flag counts more. Ends with status 2 and every
- * mistake named when the configuration cannot be used. SIGTERM and SIGINT: engines hand over and leave, QEMU runs on, status 0.
+ * Settings come from the file (agent/api/agent-config.ts) or from flags, which take precedence. An invalid
+ * configuration exits with status 2 and lists every error. On SIGTERM and SIGINT the engines hand over and exit, QEMU
+ * keeps running, and the status is 0.
  */
 import { existsSync, mkdirSync, readFileSync, realpathSync, rmSync, symlinkSync } from "node:fs";
 import { isAbsolute, join, resolve } from "node:path";
@@ -61,7 +62,7 @@ function readConfig(flags: Flags): AgentConfig {
   return parseAgentConfig(config, flags.config ?? "the command line");
 }
 
-/** Each flag alone may override its field of the file. */
+/** Each flag overrides only its own field of the file. */
 function readKubernetes(flags: Flags, fromFile: { readonly kubernetes?: unknown }): unknown {
   const { namespace, kubeconfig, context } = flags;
   const given = Object.entries({ namespace, kubeconfig, context }).filter(([, value]) => value !== undefined);
@@ -72,7 +73,7 @@ function readKubernetes(flags: Flags, fromFile: { readonly kubernetes?: unknown 
   return { ...(typeof kubernetes === "object" ? kubernetes : {}), ...Object.fromEntries(given) };
 }
 
-/** Text that is no number is passed on unchanged, and the schema says what it should have been. */
+/** Passes non-numeric text through, so that the schema reports the error. */
 function parseNumber(given: string | undefined): number | string | undefined {
   return given === undefined || given.trim() === "" || Number.isNaN(Number(given)) ? given : Number(given);
 }
@@ -84,9 +85,9 @@ function parseEndpoint(given: string): unknown {
   return match === null ? given : { host: match[1], port: Number(match[2]) };
 }
 
-/** Where guests come from, how their QEMUs are started, and who else is told about guests. */
+/** Platform-specific parts: the source of assignments, the QEMU launcher and the transition listener. */
 type Surroundings = Pick<AgentOptions, "source" | "launcher" | "onTransition"> & {
-  /** Is called with the agent before the agent starts. */
+  /** Called with the agent before the agent starts. */
   readonly attach: (agent: Agent) => void;
 };
 
@@ -131,7 +132,7 @@ function openKubernetes(config: AgentConfig, runDirectory: string, log: ProcessL
   };
 }
 
-/** Replicas outside the cluster count beside those of the Service. */
+/** Watches the Service's endpoints, and adds the replicas outside the cluster. */
 function followQuorum(
   { kubernetes, quorum, quorumService, stateDirectory }: AgentConfig,
   cluster: Cluster,
@@ -231,19 +232,24 @@ async function start(flags: Flags, config: AgentConfig, log: ProcessLog): Promis
 
 const START_MS_MAX = 180_000;
 
-/** Whoever watches the link cannot tell a start that hangs from a wait for the turn, so the agent ends such a start itself. */
+/**
+ * A probe of --started-link cannot distinguish a hung start from waiting for the previous agent, so the agent enforces
+ * the timeout.
+ */
 function limitStart(log: ProcessLog): NodeJS.Timeout {
   return setTimeout(() => {
     log.error(
       { limitMs: START_MS_MAX },
-      "the agent has not started in time, and ends; the lines above say what it waited for",
+      "the agent did not start in time and is exiting; the lines above show what it was waiting for",
     );
     log.flush();
     process.exit(1);
   }, START_MS_MAX);
 }
 
-/** The dynamic linker passes over a shim that is missing, and then nobody holds the guest's output. Say so, and go on. */
+/**
+ * The dynamic linker ignores a missing shim, which would leave the guest's output unbuffered. Logs an error and continues.
+ */
 function readShim(path: string | undefined, log: ProcessLog): string | undefined {
   if (path === undefined) {
     return undefined;
@@ -253,7 +259,7 @@ function readShim(path: string | undefined, log: ProcessLog): string | undefined
     readFileSync(shim);
     return shim;
   } catch (error) {
-    log.error({ error }, `cannot read the shim ${shim}: build it with "make build"; guests start without it`);
+    log.error({ error }, `cannot read the shim ${shim}: build it with "make build"; VMs start without it`);
     return undefined;
   }
 }
@@ -276,11 +282,11 @@ async function main(): Promise<void> {
       return;
     }
     isStopping = true;
-    log.info({ signal }, "agent stops");
+    log.info({ signal }, "agent stopping");
     agent
       .stop()
       .catch((error: unknown) => {
-        log.error({ error }, "agent did not stop in order");
+        log.error({ error }, "agent did not stop cleanly");
       })
       .finally(() => {
         log.info({}, "agent stopped");

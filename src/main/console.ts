@@ -1,9 +1,9 @@
 /**
- * The web console in a cluster: `console.ts --config=FILE`; ui/api/console-config.ts has the file. (On a laptop it is
- * `kubectl twinrun console`.) `console.ts --compile` only loads all its code, to fill the folder NODE_COMPILE_CACHE.
+ * Entry point of the in-cluster web console: `console.ts --config=FILE`; see ui/api/console-config.ts. (Locally, use
+ * `kubectl twinrun console`.) `console.ts --compile` only loads all code, to populate NODE_COMPILE_CACHE.
  *
- * Ends cleanly on SIGTERM and SIGINT; pages connect to another replica by themselves. Exit status 2: the flag or the configuration is
- * wrong; 1: it cannot serve.
+ * Exits cleanly on SIGTERM and SIGINT; browsers reconnect to another replica. Exit status 2: invalid flags or
+ * configuration; 1: it cannot serve.
  */
 import { readFileSync } from "node:fs";
 import { isIPv6 } from "node:net";
@@ -42,11 +42,13 @@ const readTls = ({ tls }: ConsoleConfig): ConsoleTls => ({
   key: readFileSync(tls.keyPath),
 });
 
-/** By its address and not by its name: the cluster's DNS may have been on the node that has just died. */
+/** Uses the IP address, because the cluster's DNS may have run on the node that just failed. */
 function findOwnServer(cluster: string): URL {
   const { KUBERNETES_SERVICE_HOST: host = "", KUBERNETES_SERVICE_PORT: port = "443" } = process.env;
   if (host === "") {
-    throw new Error(`the cluster ${cluster} has no server, and this is no pod: add the address of its API server`);
+    throw new Error(
+      `the cluster ${cluster} has no server, and the console is not running in a pod: add the address of its API server`,
+    );
   }
   return new URL(`https://${isIPv6(host) ? `[${host}]` : host}:${port}`);
 }
@@ -58,7 +60,7 @@ async function openProvider({ oidc, address }: ConsoleConfig, log: ProcessLog): 
   }
   const { clientSecretPath: path, caPath, ...client } = oidc;
   const readSecret = path === undefined ? undefined : (): string => readFileSync(path, "utf8").trim();
-  readSecret?.(); // A file that is missing is better found now than at the first sign-in.
+  readSecret?.(); // Fail now rather than at the first sign-in if the file is missing.
   const ca = caPath === undefined ? undefined : readFileSync(caPath);
   const returnAddress = address + SIGNED_IN_PATH;
   return new (await import("../ui/console/identity-provider.ts")).IdentityProvider({
@@ -94,8 +96,8 @@ async function serve(config: ConsoleConfig, log: ProcessLog): Promise<void> {
     transfers: { systemNamespace, ownImage: config.image },
     log,
   });
-  log.info({ address, port: server.port }, "the console serves");
-  // A certificate that was renewed is in the same files.
+  log.info({ address, port: server.port }, "console started");
+  // Renewal replaces the certificate in place.
   const timer = setInterval(() => {
     try {
       const next = readTls(config);
@@ -108,7 +110,7 @@ async function serve(config: ConsoleConfig, log: ProcessLog): Promise<void> {
     }
   }, LOOK_EVERY_MS);
   const stop = (signal: string): void => {
-    log.info({ signal }, "the console stops");
+    log.info({ signal }, "console stopping");
     clearInterval(timer);
     void server.close().then(() => {
       log.flush();
@@ -119,7 +121,7 @@ async function serve(config: ConsoleConfig, log: ProcessLog): Promise<void> {
 }
 
 function end(error: unknown, log: ProcessLog): never {
-  log.error({ error }, error instanceof Failure ? error.message : "the console ends because of an error");
+  log.error({ error }, error instanceof Failure ? error.message : "the console is exiting because of an error");
   log.flush();
   process.exit(1);
 }

@@ -1,7 +1,7 @@
 /**
- * The process that sends the recovery points of one guest to its vault, or brings the guest's disks back from there. Started by the
- * agent with an IPC channel; the first message configures it. It ends when the channel does. What was on its way comes again with
- * the next one.
+ * Courier entry point: sends one guest's recovery points to its vault, or receives its disks in a failback. Started by
+ * the agent with an IPC channel; the first message configures it. Exits when the channel closes, and the next courier
+ * resends in-flight data.
  */
 import { setPriority } from "node:os";
 import { type CourierConfig, type FromCourier, type ToCourier } from "../replication/core/journal/recovery-order.ts";
@@ -10,7 +10,7 @@ import { ReturnCourier } from "../recovery/courier/return-courier.ts";
 import { createLog } from "../platform/telemetry/log.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
-/** Behind guests and engines: a point may be late, a checkpoint may not. */
+/** Lower priority than guests and engines: a recovery point may be late, a checkpoint may not. */
 const COURIER_NICE = 10;
 
 type Courier = Pick<GuestCourier, "take"> & { readonly run: () => Promise<void> };
@@ -19,7 +19,7 @@ function start(config: CourierConfig): Courier {
   const level = process.env["TWINRUN_LOG_LEVEL"] === "debug" ? "debug" : "info";
   const log = createLog({ level, role: "courier", node: config.node, guest: config.order.guest.name });
   const die = (error: unknown): void => {
-    log.error({ error }, "the courier dies of a bug; the next one goes on with the recovery points");
+    log.error({ error }, "the DR sender is exiting because of a bug; its replacement will resume sending");
     log.flush();
     process.exit(70);
   };
@@ -47,7 +47,7 @@ setPriority(COURIER_NICE);
 process.on("disconnect", () => {
   process.exit(0);
 });
-process.on("SIGTERM", () => undefined); // The agent's word counts, and its end.
+process.on("SIGTERM", () => undefined); // Only the agent stops this process.
 let courier: Courier | undefined;
 process.on("message", (message: ToCourier) => {
   if (courier === undefined && message.tag === "configure") {

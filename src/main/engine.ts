@@ -1,6 +1,6 @@
 /**
- * The engine process of one guest. Started by the agent with an IPC channel; the first message configures it. It ends when the
- * channel does, for then its agent is gone and the next one starts a new engine.
+ * Engine entry point, one process per guest. Started by the agent with an IPC channel; the first message configures it.
+ * Exits when the channel closes, because the next agent starts a new engine.
  */
 import { randomBytes } from "node:crypto";
 import { setPriority } from "node:os";
@@ -10,7 +10,7 @@ import { TlsCredentials } from "../platform/net/tls.ts";
 import { createLog } from "../platform/telemetry/log.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
-/** Engines run before guests: a heartbeat that waits for a busy guest looks like a dead host. */
+/** Higher priority than guests: a heartbeat that waits for a busy guest looks like a dead host. */
 const ENGINE_NICE = -15;
 
 async function start(message: Extract<AgentMessage, { tag: "configure" }>): Promise<Engine> {
@@ -18,14 +18,14 @@ async function start(message: Extract<AgentMessage, { tag: "configure" }>): Prom
   const level = process.env["TWINRUN_LOG_LEVEL"] === "debug" ? "debug" : "info";
   const log = createLog({ level, role: "engine", node: config.node, guest: config.guest });
   process.on("uncaughtException", (error) => {
-    log.error({ error }, "the engine dies of a bug; its guest's output stays held");
+    log.error({ error }, "the engine is exiting because of a bug; the VM's output stays buffered");
     log.flush();
     process.exit(70);
   });
   try {
     setPriority(ENGINE_NICE);
   } catch (error) {
-    log.warn({ error }, "the engine runs at ordinary priority: under load its pauses and its heartbeats suffer");
+    log.warn({ error }, "the engine runs at normal priority: under load, pauses are longer and heartbeats are delayed");
   }
   const credentials = await TlsCredentials.open(config.tls);
   const engine = new Engine({
@@ -56,7 +56,7 @@ if (process.send === undefined) {
 process.on("disconnect", () => {
   process.exit(0);
 });
-process.on("SIGTERM", () => undefined); // The agent's word counts, and its end.
+process.on("SIGTERM", () => undefined); // Only the agent stops this process.
 let engine: Promise<Engine> | undefined;
 process.on("message", (message: AgentMessage) => {
   if (engine === undefined && message.tag === "configure") {

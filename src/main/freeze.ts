@@ -1,6 +1,6 @@
 /**
- * Freezes one guest for one recovery point and thaws it again. Started by the agent with an IPC channel; the first message says where
- * the guest is. It ends when the guest is thawed, and not before: it outlives an agent that dies, and thaws the guest then.
+ * Freezer entry point: freezes one guest's file systems for a recovery point and thaws them. Started by the agent with
+ * an IPC channel; the first message names the target. Exits only after the thaw, even if the agent dies.
  */
 import { type FromFreezer, type ToFreezer } from "../replication/core/journal/freeze.ts";
 import { GuestAgentClient } from "../recovery/freeze/guest-agent-client.ts";
@@ -35,7 +35,7 @@ let freezing: GuestFreezing | undefined;
 process.on("disconnect", () => {
   freezing?.thaw();
 });
-process.on("SIGTERM", () => undefined); // The guest comes first.
+process.on("SIGTERM", () => undefined); // The guest must be thawed first.
 process.on("message", (message: ToFreezer) => {
   if (freezing === undefined) {
     freezing = begin(message);

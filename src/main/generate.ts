@@ -2,7 +2,7 @@
  * `node src/main/generate.ts [--dir DIR]`
  *
  * Writes what is generated from src/api into DIR (default: the checkout): crds/PLURAL.yaml for each custom resource, and
- * the same into charts/twinrun/files/crds, as a chart can read only what is in its own folder.
+ * the same into charts/twinrun/files/crds, as a chart can read only what is in its own directory.
  */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";

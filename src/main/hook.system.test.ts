@@ -17,7 +17,7 @@ const domainXML = readFileSync(new URL("../../test/golden/hook/kubevirt.xml", im
 const golden = (name: string): string =>
   readFileSync(new URL(`../../test/golden/hook/${name}`, import.meta.url), "utf8");
 
-/** What src/main/hook.ts says about how it has to be started. */
+/** The start-up flags that src/main/hook.ts documents. */
 const HEAP_LIMITS = ["--max-semi-space-size=1", "--max-old-space-size=24"];
 
 type Hook = {
@@ -74,7 +74,7 @@ test("[hook-socket-late] behind another sidecar the socket appears seconds after
   expect(statSync(socketPath).mtimeMs - deliveredMs).toBeGreaterThan(2_500);
 });
 
-describe("what virt-launcher asks", () => {
+describe("calls from virt-launcher", () => {
   test("Info names the hook points and versions", async () => {
     const { socketPath } = await startHook();
     const { message } = await callHook(socketPath, "info.Info", "Info");
@@ -111,7 +111,7 @@ describe("what virt-launcher asks", () => {
     },
   );
 
-  test("after Shutdown it answers and ends, and takes its socket with it", async () => {
+  test("after Shutdown it responds, removes its socket and exits", async () => {
     const { child, socketPath } = await startHook();
     const ended = once(child, "exit");
     expect(await callHook(socketPath, "v1alpha3.Callbacks", "Shutdown")).toMatchObject({ status: 0 });
@@ -121,7 +121,7 @@ describe("what virt-launcher asks", () => {
 });
 
 describe("as a Plugin of KubeVirt", () => {
-  test("it makes the same edit and the same refusals, and ends when the kubelet says so", async () => {
+  test("it makes the same edit and the same refusals, and exits on SIGTERM", async () => {
     const { child, directory } = await startHook(["--plugin"]);
     const socketPath = join(directory, "hook.sock");
     const mutate = (vmi: string, type?: string): ReturnType<typeof callPlugin> =>
@@ -157,8 +157,8 @@ describe("as a Plugin of KubeVirt", () => {
   });
 });
 
-describe("the folder that virt-launcher sees", () => {
-  test("has the shim in a folder, for all to read, and no file but the socket", async () => {
+describe("the directory that virt-launcher sees", () => {
+  test("has the shim in a directory, for all to read, and no file but the socket", async () => {
     const { directory } = await startHook();
     const delivered = join(directory, "lib/twinrun-shim.so");
     expect(readFileSync(delivered, "latin1")).toBe("\x7fELF");
@@ -167,11 +167,11 @@ describe("the folder that virt-launcher sees", () => {
 });
 
 describe("the 64 MB of a sidecar", () => {
-  /** What cannot be taken from the process again; of the rest, Node's binary and libraries, the kernel keeps what has room. */
+  /** Unreclaimable memory. The rest, Node's binary and libraries, is page cache. */
   const readAnonymousMb = (pid: number | undefined): number =>
     (Number(/^RssAnon:\s+([0-9]+) kB/m.exec(readFileSync(`/proc/${pid ?? 0}/status`, "utf8"))?.[1]) * 1024) / 1e6;
 
-  test("have room for it, and for the largest messages one after the other", async () => {
+  test("are enough, also for consecutive messages of maximum size", async () => {
     const cache = mkdtempSync(join(tmpdir(), "twinrun-hook-cache-"));
     try {
       const first = await startHook([], cache);
@@ -191,8 +191,8 @@ describe("the 64 MB of a sidecar", () => {
   });
 });
 
-describe("what is wrong", () => {
-  test("is answered with a status and a sentence, and the process lives on", async () => {
+describe("an invalid call", () => {
+  test("gets a status and a message, and the process keeps running", async () => {
     const { socketPath, child } = await startHook();
     const define = (request: object): Promise<object> =>
       callHook(socketPath, "v1alpha3.Callbacks", "OnDefineDomain", request);

@@ -1,26 +1,26 @@
 /**
  * The hook process: a sidecar of a virt-launcher pod; its flags are in cluster/hook/hook-flags.ts.
  *
- * To fit the 64 MB and the fifth of a core that KubeVirt gives a sidecar of a VM with Guaranteed QoS, it has to be started so:
+ * To fit the 64 MB and the fifth of a core that KubeVirt gives a sidecar of a VM with Guaranteed QoS, it has to be started as follows:
  *
  *   NODE_COMPILE_CACHE=FOLDER node --max-semi-space-size=1 --max-old-space-size=24 src/main/hook.ts
  *
- * with a folder that an earlier start filled (when the image is built, by the user that it runs as: the user's id is part
+ * with a directory that an earlier start filled (when the image is built, by the user that it runs as: the user's id is part
  * of the cache's key). Measured in a cgroup with exactly those limits, memory charged to it and time to the socket:
  *
- *   started so, Node's binary in the page cache already        18 MB, 19 after calls    0.3 s, 70 ms of processor time
- *   started so, the binary read from disk (128 KiB read-ahead)  the rest of the 64 MB is its pages    0.4 s
- *   started so, read-ahead of 8 MiB                             likewise                              12 s
+ *   as above,   Node's binary in the page cache already        18 MB, 19 after calls    0.3 s, 70 ms of CPU time
+ *   as above,   the binary read from disk (128 KiB read-ahead)  the rest of the 64 MB is its pages    0.4 s
+ *   as above,   read-ahead of 8 MiB                             likewise                              12 s
  *   without the cache: types are stripped at the start          37 MB                                 0.8 s
  *   without the cache, read-ahead of 8 MiB                      reclaims without end    no socket in five minutes
- *   started so, a hundred calls of 1 MB                         40 MB at most; killed without the limits on the heap
+ *   as above,   a hundred calls of 1 MB                         40 MB at most; killed without the limits on the heap
  *
  * The same image serves as a hook sidecar (annotation hooks.kubevirt.io/hookSidecars of the VMI, KubeVirt's feature gate
  * Sidecar) and as the sidecarImage of a network binding plugin, which needs no gate and gets no arguments. With --plugin it
  * is the container of a Plugin of KubeVirt, which the chart puts into the pod (charts/twinrun/templates/hook-plugin.yaml).
  *
- * Ends with status 0 when virt-launcher calls Shutdown, and on SIGTERM and SIGINT. Exit status 2: the flags are wrong; 1: it
- * cannot serve (no shim, no folder for the socket), with a message that says what to do.
+ * Exits with status 0 when virt-launcher calls Shutdown, and on SIGTERM and SIGINT. Exit status 2: invalid flags; 1: it
+ * cannot serve (no shim, no directory for the socket), with a message that says what to do.
  */
 import { existsSync } from "node:fs";
 import { rm } from "node:fs/promises";
@@ -40,7 +40,7 @@ const log = createLog({ level: "info", role: "hook", synchronous: true });
 
 async function serve(): Promise<void> {
   if (!existsSync(shim)) {
-    throw new Error(`there is no preload shim at ${shim}: build it (make build), or name it with --shim FILE`);
+    throw new Error(`there is no preload shim at ${shim}: build it (make build), or pass --shim FILE`);
   }
   const isExecutable = await deliverShim(shim, socketDirectory);
   if (!isExecutable) {
@@ -67,10 +67,10 @@ async function serve(): Promise<void> {
     log,
   );
   process.on("SIGTERM", end).on("SIGINT", end);
-  log.info({ socketPath, shimPath, ...(isPlugin ? { isPlugin } : { versions }) }, "hook listens");
+  log.info({ socketPath, shimPath, ...(isPlugin ? { isPlugin } : { versions }) }, "hook listening");
   await ended;
   await server.close();
-  log.info({}, "hook ends");
+  log.info({}, "hook stopped");
 }
 
 try {

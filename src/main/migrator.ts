@@ -1,6 +1,7 @@
 /**
- * The migrator of one guest that is protected while it runs (replication/core/migration-order.ts). Started by the agent with an IPC
- * channel; the first message configures it. It ends when the channel does, and the next agent starts a new one.
+ * Migrator entry point, for the live protection of one guest (replication/core/migration-order.ts). Started by the
+ * agent with an IPC channel; the first message configures it. Exits when the channel closes, and the next agent starts
+ * a new one.
  */
 import { randomBytes } from "node:crypto";
 import { setPriority } from "node:os";
@@ -12,7 +13,7 @@ import { type MigratorConfig, type ToMigrator } from "../replication/core/migrat
 import { createLog } from "../platform/telemetry/log.ts";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
-/** The guest stands still while a migrator waits for a processor in the switch. */
+/** High priority: during the switch, any wait for a CPU lengthens the guest's pause. */
 const MIGRATOR_NICE = -15;
 
 async function start(config: MigratorConfig): Promise<SourceMigrator | TargetMigrator> {
@@ -23,13 +24,13 @@ async function start(config: MigratorConfig): Promise<SourceMigrator | TargetMig
     process.exit(status);
   };
   process.on("uncaughtException", (error) => {
-    log.error({ error }, "the migrator cannot go on; the next one finds what it has left");
+    log.error({ error }, "the migrator failed; its replacement will recover the state");
     exit(70);
   });
   try {
     setPriority(MIGRATOR_NICE);
   } catch (error) {
-    log.warn({ error }, "the migrator runs at ordinary priority: under load the guest stands still for longer");
+    log.warn({ error }, "the migrator runs at normal priority: under load the VM is paused for longer");
   }
   const context = new MigratorContext({
     config,
@@ -59,7 +60,7 @@ if (process.send === undefined) {
 process.on("disconnect", () => {
   process.exit(0);
 });
-process.on("SIGTERM", () => undefined); // The agent calls the migration off before it stops.
+process.on("SIGTERM", () => undefined); // The agent cancels the migration before it stops.
 let migrator: Promise<SourceMigrator | TargetMigrator> | undefined;
 process.on("message", (message: ToMigrator) => {
   if (migrator === undefined && message.tag === "configure") {

@@ -1,5 +1,5 @@
 /**
- * `node src/main/node-probe.ts`: tries what Twinrun needs of this node, and prints the report (src/api/node-report.ts). In a pod
+ * `node src/main/node-probe.ts`: tests the node's kernel features, and prints the report (src/api/node-report.ts). In a pod
  * the report is also the container's termination message.
  */
 import { existsSync, writeFileSync } from "node:fs";

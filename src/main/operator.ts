@@ -1,9 +1,9 @@
 /**
- * The operator process; its flags are in operator/operator-flags.ts.
+ * Operator entry point; its flags are in operator/operator-flags.ts.
  *
- * Ends cleanly on SIGTERM and SIGINT: what is being done is finished, and the lead is given back at once. Exit status 2: the
- * flags are wrong; 1: it cannot work. Any bug ends it too: it remembers nothing that is not in the
- * cluster, and starting it anew is the best it can do.
+ * On SIGTERM and SIGINT it finishes the current work and releases the leader Lease immediately. Exit status 2: invalid
+ * flags; 1: any other error. It also exits on a bug: all its state is in the cluster, so a restart is the safest
+ * recovery.
  */
 import { mkdtempSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -45,7 +45,7 @@ async function openEndpoint(flags: OperatorFlags, parts: EndpointParts, log: Pro
     await serving;
     return endpoint;
   }
-  // The certificate is issued by whoever leads, perhaps by ourselves a moment later.
+  // The leader issues the certificate, and this process may be about to become the leader.
   serving.catch((error: unknown) => {
     if (!parts.stop.aborted) {
       log.error({ error }, "metrics are not served");
@@ -137,7 +137,7 @@ async function work(flags: OperatorFlags, log: ProcessLog): Promise<number> {
     log,
   });
   const stop = (signal: string): void => {
-    log.info({ signal }, "operator stops");
+    log.info({ signal }, "operator stopping");
     stopping.abort();
   };
   process.once("SIGTERM", stop).once("SIGINT", stop);
@@ -169,7 +169,7 @@ function watchCertificates(
   return new CertificateWatch({ listSources: () => sources, log }).start();
 }
 
-/** Begins as soon as there is a certificate. */
+/** Starts once a certificate is available. */
 function tellWatchdogs(
   { watchdogs: endpoints }: OperatorFlags,
   operator: Operator,
@@ -182,7 +182,7 @@ function tellWatchdogs(
     void openCredentials().then(
       (credentials) => (teller = new WatchdogClient({ endpoints, credentials, write, log })),
       (error: unknown) => {
-        log.error({ error }, "the watchdog is not told of the nodes");
+        log.error({ error }, "cannot report node state to the watchdog");
       },
     );
   }
@@ -190,7 +190,7 @@ function tellWatchdogs(
 }
 
 function end(error: unknown, log: ProcessLog): never {
-  log.error({ error }, error instanceof Failure ? error.message : "the operator ends because of a bug");
+  log.error({ error }, error instanceof Failure ? error.message : "the operator is exiting because of a bug");
   log.flush();
   process.exit(1);
 }

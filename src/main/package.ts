@@ -1,5 +1,5 @@
 /**
- * Writes dist/, the programs of the npm package as JavaScript, because Node runs no TypeScript below a folder node_modules.
+ * Writes dist/, the programs of the npm package as JavaScript, because Node runs no TypeScript below a directory node_modules.
  *
  * npm starts it (`prepare` in package.json) before it packs a checkout or installs one from git. Types become spaces, as when Node
  * runs a .ts file, so lines and columns in an error are those of the source. Only what the programs load is written: no tests. In
@@ -11,7 +11,7 @@ import { stripTypeScriptTypes } from "node:module";
 import { dirname, join, resolve } from "node:path";
 import { exitIfHelpRequested } from "../platform/linux/help-flag.ts";
 
-/** What twinrun.sh and kubectl-twinrun.sh start. */
+/** The entry points of twinrun.sh and kubectl-twinrun.sh. */
 const PROGRAMS = [
   "main/agent.ts",
   "main/kubectl-twinrun.ts",
@@ -31,7 +31,7 @@ const USE = /(\bfrom |\bimport |\bimport\(|\bnew URL\()"([^":]+)[.]ts"/g;
 exitIfHelpRequested("usage: node src/main/package.ts\n\nWrites dist/ for the npm package, and builds the console.");
 rmSync(target, { recursive: true, force: true });
 const files = new Set(PROGRAMS);
-// A set goes on with what is added meanwhile.
+// Iteration also visits entries that are added during the loop.
 for (const path of files) {
   const code = stripTypeScriptTypes(readFileSync(join(root, "src", path), "utf8"));
   const compiled = code.replaceAll(USE, (_use, before: string, name: string) => {

@@ -45,7 +45,7 @@ function listIfDefined<T extends KubeObject>(cluster: Cluster, kind: ResourceKin
     (list) => list.items,
     (error: unknown) => {
       if (hasKubeCode(error, "NotFound")) {
-        return []; // The definition has gone, and every object with it.
+        return []; // The CRD was deleted, and its objects with it.
       }
       throw error;
     },
@@ -66,12 +66,12 @@ async function checkUninstall(flags: Flags): Promise<Finding[]> {
   }
   const keepBy = flags["keep-by"];
   const remedy =
-    "delete them first (kubectl delete protectedvms --all --namespace ...): adopted VirtualMachines run on, guests from a " +
-    `template end and lose their disks${keepBy === undefined ? "" : `; to keep the chart instead: ${keepBy}`}`;
+    "delete them first (kubectl delete protectedvms --all --namespace ...): adopted VirtualMachines keep running, VMs from a " +
+    `template are stopped and lose their disks${keepBy === undefined ? "" : `; to keep the chart instead: ${keepBy}`}`;
   return [
     {
       isGood: false,
-      says: `ProtectedVMs are still there: ${names}; ${remedy}`,
+      says: `ProtectedVMs still exist: ${names}; ${remedy}`,
     },
   ];
 }
@@ -87,9 +87,9 @@ async function checkUpgrade(flags: Flags): Promise<Finding[]> {
   });
   const crowded = listCrowdedNodes(nodes.items, claims, wanted);
   if (crowded.length === 0) {
-    return [{ isGood: true, says: "every node has room for its next agent" }];
+    return [{ isGood: true, says: "every node has capacity for its next agent" }];
   }
-  const remedy = "make room for agent.resources.requests there, or upgrade with --set agent.surge=false";
+  const remedy = "free capacity for agent.resources.requests there, or upgrade with --set agent.surge=false";
   return [{ isGood: false, says: `the next agent would preempt other pods on ${crowded.join(", ")}: ${remedy}` }];
 }
 
@@ -108,7 +108,7 @@ async function cleanUp(flags: Flags<"cleanup">): Promise<Finding[]> {
     const [of = "", name = ""] = given.split("/");
     const kind = removableKinds[of];
     if (kind === undefined || name === "") {
-      throw new FlagFailure(`--remove ${given} is no KIND/NAME of ${Object.keys(removableKinds).join(", ")}`);
+      throw new FlagFailure(`--remove ${given} is not a KIND/NAME of ${Object.keys(removableKinds).join(", ")}`);
     }
     return { kind, namespace, name };
   });
@@ -139,7 +139,7 @@ async function checkInstallation(flags: Flags<"installation">): Promise<Finding[
   const endpoints = await listEndpoints(cluster, namespace, flags);
   const quorum = await Promise.all(endpoints.map((endpoint) => askQuorum(endpoint, credentials)));
   credentials.close();
-  const none = { isGood: false, says: "there is no replica of the quorum: look at the pods of twinrun-quorum" };
+  const none = { isGood: false, says: "there is no replica of the quorum: check the pods of twinrun-quorum" };
   return [...workloads, ...(quorum.length > 0 ? quorum : [none]), await checkHookAdmission(cluster, namespace)];
 }
 
@@ -206,9 +206,9 @@ async function askQuorum(endpoint: Endpoint, credentials: TlsCredentials): Promi
   link.close();
   const where = `quorum ${endpoint.host}:${endpoint.port}`;
   if (!isUp) {
-    return { isGood: false, says: `${where} does not answer: ${failure?.message ?? "no connection"}` };
+    return { isGood: false, says: `${where} is unreachable: ${failure?.message ?? "no connection"}` };
   }
-  const says = isHealthy ? `${where} answers, and so does its store` : `${where} answers, but does not reach its store`;
+  const says = isHealthy ? `${where} and its store are reachable` : `${where} is reachable, but cannot reach its store`;
   return { isGood: isHealthy, says };
 }
 

@@ -1,7 +1,8 @@
 /**
- * `twinrun prober` sends the requests of `spec.monitoring` to guests, as the operator orders; prober-flags.ts has the flags.
+ * Prober entry point: sends the probes of `spec.monitoring` to guests, as assigned by the operator. See prober-flags.ts.
  *
- * It writes no file and needs no privilege. Ends cleanly on SIGTERM and SIGINT. Exit status 2: the flags are wrong; 1: anything else.
+ * It writes no files and needs no privileges. Exits cleanly on SIGTERM and SIGINT. Exit status 2: invalid flags; 1: any
+ * other error.
  */
 import { Failure } from "../lib/failure.ts";
 import { parseNetFailure } from "../platform/net/net-failure.ts";
@@ -24,7 +25,7 @@ async function serve({ listen, tls, credentialsDirectory }: ProberFlags, log: Pr
     throw parseNetFailure(error, listen);
   });
   const stop = (signal: string): void => {
-    log.info({ signal }, "prober stops");
+    log.info({ signal }, "prober stopping");
     prober.close();
     log.flush();
     process.exit(0);
@@ -34,7 +35,7 @@ async function serve({ listen, tls, credentialsDirectory }: ProberFlags, log: Pr
 }
 
 function end(error: unknown, log: ProcessLog): never {
-  log.error({ error }, error instanceof Failure ? error.message : "the prober ends because of a bug");
+  log.error({ error }, error instanceof Failure ? error.message : "the prober is exiting because of a bug");
   log.flush();
   process.exit(1);
 }

@@ -1,9 +1,9 @@
 /**
- * The quorum process; its flags are in replication/quorum/quorum-flags.ts.
+ * Quorum entry point; its flags are in replication/quorum/quorum-flags.ts.
  *
- * Ends cleanly on SIGTERM and SIGINT: what was asked is answered first. Exit status 2: the flags are wrong; 1: it cannot
- * serve (every address is taken, the store is locked, a certificate is missing), with a message that says what to do. Any bug
- * ends the process too: it keeps no state but the store's, and starting it anew is the best it can do.
+ * On SIGTERM and SIGINT it completes pending requests and exits. Exit status 2: invalid flags; 1: it cannot serve (all
+ * addresses in use, store locked, certificate missing), with the fix in the message. It also exits on a bug: all its
+ * state is in the store, so a restart is the safest recovery.
  */
 import { Failure, messageOf } from "../lib/failure.ts";
 import { findAccess } from "../platform/kube/access.ts";
@@ -48,7 +48,7 @@ async function openLeaseStore(wanted: string | undefined): Promise<RecordStore> 
   const source = findAccess();
   const namespace = wanted ?? (await source.read()).namespace;
   if (namespace === undefined) {
-    throw new FlagFailure("--namespace is missing: name that of the Leases");
+    throw new FlagFailure("--namespace is missing: give the namespace of the Leases");
   }
   return new LeaseStore({ leases: new LeaseClient(source, namespace) });
 }
@@ -68,7 +68,7 @@ async function serve(flags: QuorumFlags, log: ProcessLog): Promise<void> {
       return;
     }
     stopping = true;
-    log.info({ signal }, "quorum stops");
+    log.info({ signal }, "quorum stopping");
     health?.close();
     void server
       .close()
@@ -83,7 +83,7 @@ async function serve(flags: QuorumFlags, log: ProcessLog): Promise<void> {
 }
 
 function end(error: unknown, status: number, log?: ProcessLog): never {
-  log?.error({ error }, error instanceof Failure ? error.message : "the quorum ends because of a bug");
+  log?.error({ error }, error instanceof Failure ? error.message : "the quorum is exiting because of a bug");
   log?.flush();
   if (log === undefined) {
     process.stderr.write(`${messageOf(error)}\n`);

@@ -1,4 +1,4 @@
-/** The running vault; vault.ts loads this only when it is to serve. */
+/** Vault server. vault.ts loads it only when serving. */
 import { type VaultConfig } from "../recovery/api/vault-config.ts";
 import { Failure } from "../lib/failure.ts";
 import { openFiguresEndpoint } from "../platform/net/metrics-endpoint.ts";
@@ -47,7 +47,7 @@ async function openAll(file: ConfigFile, log: ProcessLog): Promise<void> {
       return;
     }
     isStopping = true;
-    log.info({ signal }, "vault stops");
+    log.info({ signal }, "vault stopping");
     file.close();
     health.close();
     control.close();
@@ -61,8 +61,8 @@ async function openAll(file: ConfigFile, log: ProcessLog): Promise<void> {
 }
 
 /**
- * Who is connected may not be let in any more, and stores are opened with what is asked of them now. All connect again by
- * themselves.
+ * Disconnects all peers, which may no longer be authorized, and reopens stores with the new retention. Peers reconnect
+ * automatically.
  */
 async function takeUp(config: VaultConfig, vault: Vault, server: VaultServer): Promise<void> {
   const isOther = (choose: (config: VaultConfig) => unknown): boolean =>
@@ -86,7 +86,7 @@ function warnOfLockExtension(config: VaultConfig, log: ProcessLog): void {
 }
 
 function end(error: unknown, status: number, log: ProcessLog): never {
-  log.error({ error }, error instanceof Failure ? error.message : "the vault ends because of a bug");
+  log.error({ error }, error instanceof Failure ? error.message : "the vault is exiting because of a bug");
   log.flush();
   process.exit(status);
 }

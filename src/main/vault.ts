@@ -1,10 +1,11 @@
 /**
- * `twinrun vault --config FILE` keeps the recovery points that sites send; `twinrun vault VERB ...` asks the vault that runs on
- * this computer, or the S3 store with copies. vault-command.ts has the flags, vault-config.ts the file.
+ * Vault entry point. `twinrun vault --config FILE` stores the recovery points that sites send; `twinrun vault VERB ...`
+ * queries the local vault, or the S3 store with its copies. See vault-command.ts for the flags and vault-config.ts for
+ * the file.
  *
- * Ends cleanly on SIGTERM and SIGINT; guests that were started here run on. A changed configuration is taken up while it runs.
- * Exit status 2: the flags or the configuration are wrong; 3: refused or not confirmed; 5: no vault answers; 1: anything else,
- * and where a test was not passed, points are damaged, late or refused, or copies fail.
+ * Exits cleanly on SIGTERM and SIGINT; guests that were started here keep running. The configuration is reloaded when
+ * it changes. Exit status 2: invalid flags or configuration; 3: refused or not confirmed; 5: vault unreachable; 1: any
+ * other error, a failed test, damaged, late or refused points, or failing copies.
  */
 import { InputFailure } from "../api/checked-input.ts";
 import { messageOf } from "../lib/failure.ts";
@@ -52,7 +53,7 @@ try {
     process.exitCode = await runVaultVerb({ command, runDirectory, terminal });
   }
 } catch (error) {
-  const usage = error instanceof FlagFailure ? "\n`twinrun vault help` has all verbs and flags" : "";
+  const usage = error instanceof FlagFailure ? "\n`twinrun vault help` lists all commands and flags" : "";
   process.stderr.write(`${error instanceof InputFailure ? error.message : oneLine(messageOf(error))}${usage}\n`);
   process.exitCode = statusOf(error);
 }

@@ -1,7 +1,7 @@
 /**
  * Volume helper for import, export and recovery; see transfer/volume/volume-flags.ts.
  *
- * The pod does not listen: who may `exec` into it may talk to it, and nobody else.
+ * The pod opens no port, so access requires permission to `exec` into it.
  */
 import { stat, utimes, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -21,7 +21,7 @@ import { VOLUME_PROGRAM } from "../transfer/volume/volume-flags.ts";
 
 /** This file is touched at every request; it is in the pod's own memory. */
 const USED_PATH = "/tmp/used";
-/** The pod ends after this time without a request. A user who starts the command again within it finds what was sent. */
+/** The pod exits after this idle time. Until then, a repeated command resumes the transfer. */
 const UNUSED_MS_MAX = 15 * 60_000;
 
 async function hold(): Promise<void> {

@@ -1,10 +1,10 @@
 /**
- * `twinrun watchdog --config FILE` watches the nodes from a third place and notifies people; `twinrun watchdog
- * VERB ...` shows what is
- * open. monitoring/watchdog/watchdog-command.ts has the flags, monitoring/api/watchdog-config.ts the file.
+ * Watchdog entry point. `twinrun watchdog --config FILE` monitors the nodes from a witness site and sends
+ * notifications; `twinrun watchdog VERB ...` shows open incidents. See monitoring/watchdog/watchdog-command.ts for the
+ * flags and monitoring/api/watchdog-config.ts for the file.
  *
- * Ends cleanly on SIGTERM and SIGINT: what is open stays so, and the next process goes on with it. Exit status 2: the flags or the
- * configuration are wrong; 5: there is no watchdog; 1: anything else.
+ * Exits cleanly on SIGTERM and SIGINT; the next process resumes open incidents. Exit status 2: invalid flags or
+ * configuration; 5: no watchdog; 1: any other error.
  */
 import { readFileSync } from "node:fs";
 import { userInfo } from "node:os";
@@ -61,7 +61,7 @@ async function serve(config: WatchdogConfig, log: ProcessLog): Promise<void> {
       return;
     }
     isStopping = true;
-    log.info({ signal }, "watchdog stops");
+    log.info({ signal }, "watchdog stopping");
     health?.close();
     await Promise.all([server.close(), figures?.close()]);
     await watchdog.close();
@@ -73,7 +73,7 @@ async function serve(config: WatchdogConfig, log: ProcessLog): Promise<void> {
 }
 
 function end(error: unknown, log: ProcessLog): never {
-  log.error({ error }, error instanceof Failure ? error.message : "the watchdog ends because of a bug");
+  log.error({ error }, error instanceof Failure ? error.message : "the watchdog is exiting because of a bug");
   log.flush();
   process.exit(1);
 }
@@ -118,7 +118,7 @@ try {
     });
   }
 } catch (error) {
-  const usage = error instanceof FlagFailure ? "\n`twinrun watchdog help` has all verbs and flags" : "";
+  const usage = error instanceof FlagFailure ? "\n`twinrun watchdog help` lists all commands and flags" : "";
   process.stderr.write(`${messageOf(error)}${usage}\n`);
   process.exitCode = statusOf(error);
 }
