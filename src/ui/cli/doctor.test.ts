@@ -1,4 +1,4 @@
-/** Every check of doctor: from a cluster in which all is well, one difference each. */
+/** Doctor's checks: each case changes one thing in a healthy cluster. */
 import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { type Json } from "../../lib/json-merge.ts";
 import { describe, expect, test } from "@jest/globals";
@@ -29,7 +29,7 @@ import { checkNodes } from "../doctor/core/node-checks.ts";
 const calm = (level: Finding["level"]): boolean => level === "ok" || level === "note";
 const wrongOf = (findings: readonly Finding[]): readonly Finding[] => findings.filter(({ level }) => !calm(level));
 
-test("where all is well there is nothing to look at", () => {
+test("a healthy cluster has no warnings", () => {
   const groups = [
     checkCluster(buildClusterFacts()),
     ...checkNodes(buildClusterFacts()),
@@ -364,7 +364,7 @@ describe("of the cluster", () => {
       hasMacPool: known(true),
     });
     const wrong = wrongOf(checkCluster(facts).findings);
-    expect(wrong.map(({ check }) => check)).toEqual(["QuorumStore"]); // Elsewhere nobody knows.
+    expect(wrong.map(({ check }) => check)).toEqual(["QuorumStore"]); // An external quorum's store is unknown.
   });
 });
 
@@ -489,7 +489,7 @@ describe("of a node", () => {
     ]);
   });
 
-  test("that KubeVirt does not know is not looked at", () => {
+  test("that KubeVirt does not know is skipped", () => {
     const plain = { ...buildNode("plain"), metadata: { name: "plain" } };
     expect(checkNodes(buildClusterFacts({ nodes: known([plain]), pods: known([]) }))).toEqual([]);
   });
@@ -832,7 +832,7 @@ describe("of a ProtectedVM", () => {
     expectFinding(checkGuest(buildClusterFacts(cluster), buildGuestFacts(guest)).findings, wrong);
   });
 
-  test("nodes of whose processors KubeVirt says nothing, as under emulation, do not differ", () => {
+  test("nodes without CPU labels, as under emulation, count as compatible", () => {
     const model = "cpu-model.node.kubevirt.io/Skylake-Client";
     const nodes = known(
       ["node-a", "node-b", "node-c"].map((name) => buildNode(name, { labels: { [model]: "false" } })),

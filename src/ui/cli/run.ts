@@ -40,7 +40,7 @@ export type Surroundings = {
   readonly signal: AbortSignal;
 };
 
-/** The exit status. Whatever is expected to go wrong has been said in one sentence; a bug is thrown. */
+/** Returns the exit status. Prints expected errors in one sentence, and rethrows bugs. */
 export async function run(args: readonly string[], surroundings: Surroundings): Promise<number> {
   const { terminal, environment, signal } = surroundings;
   try {
@@ -51,7 +51,7 @@ export async function run(args: readonly string[], surroundings: Surroundings): 
     return await runCommand(parseCommandLine(args), surroundings);
   } catch (error) {
     if (signal.aborted) {
-      terminal.say("not waited for any more");
+      terminal.say("interrupted");
       return 128 + constants.signals.SIGINT;
     }
     return explain(error, terminal);
@@ -65,7 +65,7 @@ function explain(error: unknown, terminal: Terminal): number {
   const code = codeOf(error as Failure<{ readonly code: string }>);
   terminal.say(`${terminal.saysPaint.bad("error:")} ${error.message}`);
   if (code === "UsageWrong") {
-    terminal.say("`kubectl twinrun help` shows what there is");
+    terminal.say("Run `kubectl twinrun help` for usage");
   }
   return EXIT_STATUSES[code].status;
 }

@@ -1,4 +1,4 @@
-/** `protect` for a VM whose ProtectedVM is there already: it takes a remedy after a refusal, and follows a guest that migrates. */
+/** `protect` for a VM that already has a ProtectedVM: applies a remedy after a refusal, or follows the migration. */
 import { ALLOW_RESTART_ANNOTATION, TRY_AGAIN_ANNOTATION } from "../../../api/requests.ts";
 import { awaitsRestart } from "../../core/guest-changes.ts";
 import { findMaxPauseMs } from "../../core/live-progress.ts";
@@ -12,8 +12,8 @@ import { CLI_FIELD_MANAGER } from "./run-changes.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
 
 /**
- * Gives the ProtectedVM what --allow-restart and --max-pause say, or else has a migration that failed tried again. Throws Refused
- * if it is past these, if the command line asks for another protection, or if an obstacle stands that it does not answer.
+ * Applies --allow-restart and --max-pause, or else retries a failed migration. Throws Refused if the ProtectedVM is
+ * past that stage, if the flags request different settings, or if they do not resolve the blocker.
  */
 export async function amendProtection(session: Session, vm: ShownVm): Promise<void> {
   const { invocation, cluster, terminal, call } = session;
@@ -44,7 +44,7 @@ function assertAmendable(invocation: Invocation, vm: ShownVm): void {
   const look = `kubectl twinrun describe ${name} -n ${namespace}`;
   const isOpen = deletionTimestamp === undefined && (awaitsRestart(vm) || findMigration(vm) !== undefined);
   if (!isOpen) {
-    throw new CliFailure("Refused", `${machine} is protected by ProtectedVM ${name} already: ${look}`);
+    throw new CliFailure("Refused", `${machine} is already protected by ProtectedVM ${name}: ${look}`);
   }
   const others = Object.entries(parseSettings(invocation)).flatMap(([field, value]) =>
     hasJson(vm.spec, { [field]: value }) ? [] : [`spec.${field}`],
@@ -53,8 +53,8 @@ function assertAmendable(invocation: Invocation, vm: ShownVm): void {
   if (differing.length > 0) {
     throw new CliFailure(
       "Refused",
-      `${machine} has ProtectedVM ${name} already, with another ${differing.join(" and ")}; only --allow-restart and ` +
-        `--max-pause change it. Leave out the other flags, or begin anew after: kubectl twinrun unprotect ${name} -n ${namespace}`,
+      `${machine} already has ProtectedVM ${name}, with a different ${differing.join(" and ")}; only --allow-restart and ` +
+        `--max-pause change it. Omit the other flags, or start over after: kubectl twinrun unprotect ${name} -n ${namespace}`,
     );
   }
 }
@@ -76,7 +76,7 @@ function encodeRemedy(invocation: Invocation, vm: ShownVm): Json | undefined {
   return Object.keys(remedy).length === 0 ? undefined : remedy;
 }
 
-/** Undefined unless an attempt was refused. The operator judges every other refusal anew by itself. */
+/** Undefined unless an attempt was refused. The operator re-evaluates every other refusal by itself. */
 function encodeRetry({ status }: ShownVm): Json | undefined {
   const { phase, generation, since } = status?.liveProtection ?? {};
   const isHeld = phase === "Refused" && generation !== undefined && since !== undefined;

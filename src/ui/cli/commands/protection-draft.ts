@@ -1,4 +1,4 @@
-/** The ProtectedVM that `protect` makes, from the command line. */
+/** Builds the ProtectedVM of `protect` from the command line. */
 import { API_VERSION } from "../../../api/custom-resource.ts";
 import { parseProtectedVm } from "../../../api/protected-vm.ts";
 import { type Invocation } from "../shell/command-line.ts";
@@ -49,7 +49,7 @@ export function parseSettings({ texts, numbers }: Invocation): Readonly<Record<s
   };
 }
 
-/** The value of --max-pause in milliseconds; throws UsageWrong if no ProtectedVM may have it. */
+/** The value of --max-pause in milliseconds; throws UsageWrong if it is out of range. */
 export function parseLivePauseMs({ numbers }: Invocation): number | undefined {
   const pauseMs = numbers.get("max-pause");
   const trouble = pauseMs === undefined ? undefined : findPauseTrouble(pauseMs);
@@ -64,7 +64,7 @@ export function parsePlacement(
   selector: string | undefined,
 ): Readonly<Record<string, unknown>> {
   if (nodes !== undefined && selector !== undefined) {
-    throw usageWrong("--nodes and --selector do not go together: name the two nodes, or labels to choose them by");
+    throw usageWrong("--nodes and --selector are mutually exclusive: name two nodes, or select them by label");
   }
   if (selector !== undefined) {
     return { nodeSelector: parseSelector(selector) };
@@ -79,7 +79,7 @@ export function parsePlacement(
 function parseSelector(text: string): Readonly<Record<string, string>> {
   const parsed = parseLabelPairs(text);
   if ("wrong" in parsed) {
-    throw usageWrong(`--selector must be KEY=VALUE,..., and "${parsed.wrong}" is no such pair`);
+    throw usageWrong(`--selector must be KEY=VALUE,..., and "${parsed.wrong}" is not a valid pair`);
   }
   return parsed.labels;
 }

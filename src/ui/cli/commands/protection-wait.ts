@@ -1,4 +1,4 @@
-/** The wait for a new protection: its progress, how it ended, and the commands that go on from there. */
+/** Wait for a new protection: progress, result and suggested next commands. */
 import { writeCondition } from "../../doctor/core/guest-checks.ts";
 import { isAskedAgain } from "../../../live-protection/core/plan/live-status.ts";
 import { awaitsRestart, isRestartAllowed } from "../../core/guest-changes.ts";
@@ -16,9 +16,9 @@ import { writeRelatedCommand, writeRepetition } from "../shell/command-text.ts";
 import { type Wait, waitForVm } from "../shell/follow.ts";
 import { type Session } from "../shell/session.ts";
 
-/** Resolves when the ProtectedVM is Ready, with what to tell the user. */
+/** Resolves with the final message when the ProtectedVM is Ready. */
 export function waitForReady(session: Session, vm: Pick<Wait, "namespace" | "name">): Promise<string> {
-  const stays = "it goes on without you; look with: kubectl twinrun status";
+  const stays = "it continues in the background; check with: kubectl twinrun status";
   return waitForVm(session, { ...vm, stays, decide: (now) => addCommands(decideReady(now), now, session.invocation) });
 }
 
@@ -35,7 +35,7 @@ export function decideReady(vm: ShownVm | undefined): WaitStep {
   }
   return isRefusalAnswered(vm)
     ? { tag: "waiting", says: "waiting for the operator" }
-    : { tag: "refused", says: `it waits for you: ${writeCondition(stalled)}` };
+    : { tag: "refused", says: `action required: ${writeCondition(stalled)}` };
 }
 
 /** The status keeps a refusal until the operator has seen the remedy. */
@@ -55,7 +55,7 @@ function writeCreation(vm: ShownVm): string {
   return arrival === undefined ? now : `${arrival}; ${now}`;
 }
 
-/** Adds to the last step of a live protection what the user can do next. */
+/** Appends suggested commands to the final step of a live protection. */
 export function addCommands(step: WaitStep, vm: ShownVm | undefined, invocation: Invocation): WaitStep {
   if (vm === undefined || step.tag === "waiting") {
     return step;
@@ -75,12 +75,12 @@ function listArrivalLines(vm: ShownVm, invocation: Invocation): readonly string[
   }
   return [
     arrival,
-    `${sayLeftNode(vm, left)}; to run the guest there again, after another short pause:`,
+    `${sayLeftNode(vm, left)}; to run the VM there again, after another short pause:`,
     `  ${writeRelatedCommand(invocation, ["switchover", name, "-n", namespace, "--to", left])}`,
   ];
 }
 
-/** The user's own command line once more for each remedy. `pauseMs` is the longer pause, if there is one that would help. */
+/** Repeats the user's command line for each remedy. `pauseMs` is a longer pause that would help, if any. */
 export function listRemedies(invocation: Invocation, pauseMs?: number): readonly string[] {
   const restart = [
     "to protect it with one restart, in which its clients lose their connections:",

@@ -14,13 +14,13 @@ import { type Session } from "../shell/session.ts";
 import { CLI_FIELD_MANAGER } from "./run-changes.ts";
 import { usageWrong } from "../../../lib/cli-failure.ts";
 
-/** Prints a manifest for the other site. The operator here issues what is in it. */
+/** Prints a Secret for the other site, with credentials issued by this cluster's operator. */
 export async function printSiteCredentials(session: Session): Promise<number> {
   const { invocation, terminal } = session;
   const site = invocation.texts.get("site") ?? "";
   if (!SITE_NAME.test(site)) {
     throw usageWrong(
-      `recovery credentials needs --site NAME, what the other site is to be called: ${SITE_NAME_RULE}; found "${site}"`,
+      `recovery credentials needs --site NAME, a name for the other site: ${SITE_NAME_RULE}; found "${site}"`,
     );
   }
   await orderCredentials(session, site, CLI_FIELD_MANAGER);

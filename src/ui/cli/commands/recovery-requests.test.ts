@@ -25,7 +25,7 @@ describe("the ProtectedVM", () => {
     });
   });
 
-  test("of a start has the guest's, and what the command line says", () => {
+  test("of a start has the VM's name and the command line's settings", () => {
     const line = "start store/web --at 17 --uid 0a1b --reason fire --nodes a,b --mode HighAvailability";
     expect(draft(line)).toMatchObject({
       metadata: { name: "web" },
@@ -48,7 +48,7 @@ describe("the ProtectedVM", () => {
     expect(() => draft("test web --at 2025-11-31T12:00:00Z")).toThrow(failureWith("UsageWrong", "--at"));
   });
 
-  test("of a point that is none is refused with the field's name", () => {
+  test("of an invalid point is refused with the field's name", () => {
     expect(() => draft("test web --at yesterday")).toThrow(
       failureWith("InputInvalid", "spec.recoverFrom.at", "Latest"),
     );
@@ -81,8 +81,8 @@ const condition = (type: string, status: "True" | "False", message: string) => (
   lastTransitionTime: "2026-01-31T08:30:00Z",
 });
 
-describe("the user is told", () => {
-  test("how far the volumes are", () => {
+describe("the output shows", () => {
+  test("the progress of the volumes", () => {
     const conditions = [condition("Ready", "False", "waiting for disk system")];
     expect(judgeTestRun(show({ recovery, conditions }))).toEqual({
       tag: "waiting",

@@ -1,5 +1,6 @@
 /**
- * `recovery test` and `recovery start`: a ProtectedVM that is made from a recovery point of the vault here, followed to its end.
+ * `recovery test` and `recovery start`: create a ProtectedVM from a recovery point in the local vault, and wait for the
+ * result.
  */
 import { API_VERSION } from "../../../api/custom-resource.ts";
 import { parseProtectedVm } from "../../../api/protected-vm.ts";
@@ -55,7 +56,7 @@ export function draftRecovery(
   return object;
 }
 
-/** The names of the command line are those after the word. */
+/** `invocation.names` excludes the subcommand. */
 export async function testRecovery(session: Session): Promise<number> {
   const draft = await readDraft(session, "test");
   const uid = await create(session, draft);
@@ -66,7 +67,7 @@ export async function testRecovery(session: Session): Promise<number> {
   const remove = `kubectl delete pvm -n ${namespace} ${name}`;
   let result: WaitStep | undefined;
   try {
-    const stays = `the test goes on; end it with: ${remove}`;
+    const stays = `the test continues; stop it with: ${remove}`;
     const says = await waitForVm(session, { namespace, name, stays, decide: (vm) => (result = judgeTestRun(vm)) });
     session.terminal.print([says]);
   } finally {
@@ -80,10 +81,10 @@ export async function testRecovery(session: Session): Promise<number> {
 
 export const startRecovery = (session: Session): Promise<number> => takeOver(session, "start");
 
-/** A guest that runs at its site; nothing of it is lost. */
+/** Moves a guest that still runs at its source site, without data loss. */
 export async function moveRecovery(session: Session): Promise<number> {
   if (session.invocation.texts.has("at")) {
-    throw usageWrong("recovery move takes no --at: the guest goes on from its last moment there");
+    throw usageWrong("recovery move takes no --at: it always uses the VM's latest state");
   }
   return takeOver(session, "move");
 }
@@ -91,7 +92,7 @@ export async function moveRecovery(session: Session): Promise<number> {
 async function takeOver(session: Session, verb: "start" | "move"): Promise<number> {
   const { invocation, terminal } = session;
   if (invocation.texts.get("reason") === undefined) {
-    throw usageWrong(`recovery ${verb} needs --reason TEXT: the vault keeps who started the guest here, and why`);
+    throw usageWrong(`recovery ${verb} needs --reason TEXT: the vault records who started the VM here, and why`);
   }
   const draft = await readDraft(session, verb);
   const { name, namespace = "" } = draft.metadata;
@@ -102,7 +103,7 @@ async function takeOver(session: Session, verb: "start" | "move"): Promise<numbe
   const annotations = { [RECOVERY_ASKED_BY_ANNOTATION]: await readOwnName(session) };
   await create(session, { ...draft, metadata: { ...draft.metadata, annotations } });
   if (isToWait(session) && !isDry) {
-    const stays = `it goes on without you; look with: kubectl twinrun describe ${name} -n ${namespace}`;
+    const stays = `it continues in the background; check with: kubectl twinrun describe ${name} -n ${namespace}`;
     terminal.print([await waitForVm(session, { namespace, name, stays, decide: judgeTakeover })]);
   }
   return 0;
@@ -111,7 +112,7 @@ async function takeOver(session: Session, verb: "start" | "move"): Promise<numbe
 async function readDraft(session: Session, verb: RecoveryDeed): Promise<Draft> {
   const [guest, ...more] = session.invocation.names;
   if (guest === undefined || more.length > 0) {
-    throw usageWrong(`recovery ${verb} needs one GUEST: NAME, or NAMESPACE/NAME at the site that it comes from`);
+    throw usageWrong(`recovery ${verb} needs one GUEST: NAME, or NAMESPACE/NAME at its source site`);
   }
   return draftRecovery(session.invocation, { guest, namespace: await readNamespace(session), verb });
 }
@@ -122,7 +123,7 @@ async function create({ cluster, terminal, invocation, call }: Session, draft: D
   const { metadata } = await cluster.create<KubeObject>(draft, { ...call, fieldManager: CLI_FIELD_MANAGER, dryRun });
   if (dryRun) {
     terminal.print([encodeOutput(draft, "yaml")]);
-    terminal.say("dry run: nothing was made");
+    terminal.say("dry run: nothing was created");
   } else {
     terminal.say(`protectedvm.twinrun.dev/${draft.metadata.name} created`);
   }

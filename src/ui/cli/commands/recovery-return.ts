@@ -6,7 +6,7 @@ import { kinds, readNamespace, readVm, type Session } from "../shell/session.ts"
 import { CLI_FIELD_MANAGER, readOwnName } from "./run-changes.ts";
 import { CliFailure, usageWrong } from "../../../lib/cli-failure.ts";
 
-/** What other words of `recovery` take. A dry run that was ignored would send the guest away. */
+/** Flags of other `recovery` subcommands. Ignoring --dry-run would start a real failback. */
 const FOREIGN_FLAGS = [
   "dry-run",
   "at",
@@ -30,7 +30,7 @@ export async function returnRecovery(session: Session): Promise<number> {
   if (refused !== undefined) {
     throw new CliFailure("Refused", refused);
   }
-  // A repeated command only follows what was asked for before.
+  // A repeated command only follows the existing request.
   if (isCallOff ? isReturnAsked(vm) : !isReturnAsked(vm) && findReturnStatus(vm)?.phase !== "Returned") {
     await confirm(session, question);
     await cluster.patch({ kind: kinds.protectedVm, namespace, name }, patch, {
@@ -39,13 +39,13 @@ export async function returnRecovery(session: Session): Promise<number> {
     });
   }
   if (!isToWait(session)) {
-    terminal.print([`the return of ${name} is ${isCallOff ? "to be called off" : "asked for"}`]);
+    terminal.print([`the failback of ${name} ${isCallOff ? "is being cancelled" : "was requested"}`]);
     return 0;
   }
   const says = await waitForVm(session, {
     namespace,
     name,
-    stays: "it goes on without you, and the same command follows it",
+    stays: "it continues in the background; repeat the command to follow it",
     decide: (now) =>
       now === undefined ? { tag: "refused", says: "the ProtectedVM was deleted meanwhile" } : judge(now),
   });
@@ -53,13 +53,13 @@ export async function returnRecovery(session: Session): Promise<number> {
   return 0;
 }
 
-/** NAMESPACE/NAME is taken as well, as by `recovery start`. */
+/** Also accepts NAMESPACE/NAME, like `recovery start`. */
 async function readName(session: Session): Promise<readonly [namespace: string, name: string]> {
   const { names, texts, switches } = session.invocation;
   const parts = names.length === 1 ? (names[0] ?? "").split("/") : [];
   const [name, namespace, ...more] = parts.toReversed();
   if (name === undefined || more.length > 0 || parts.includes("")) {
-    throw usageWrong("recovery failback needs one NAME, that of the guest's ProtectedVM here");
+    throw usageWrong("recovery failback needs one NAME, that of the VM's ProtectedVM here");
   }
   const foreign = FOREIGN_FLAGS.find((flag) => texts.has(flag) || switches.has(flag));
   if (foreign !== undefined) {

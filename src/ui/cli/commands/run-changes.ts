@@ -1,4 +1,4 @@
-/** `unprotect`, `switchover` and `failover`: what is asked of the operator, and the waiting for it. */
+/** `unprotect`, `switchover` and `failover`: send a request to the operator and wait for the result. */
 import { decideFarewell, encodeFarewell, encodeRequest, offerFailover } from "../../core/confirmations.ts";
 import { askOwner, findOwnerObstacle } from "../../core/owner-confirmation.ts";
 import { confirm } from "../shell/confirm.ts";
@@ -30,13 +30,13 @@ export async function runUnprotect(session: Session): Promise<number> {
     { ...session.call, ...(uid === undefined ? {} : { uid }) },
   );
   if (!isToWait(session)) {
-    session.terminal.print([`protectedvm.twinrun.dev/${name} is being taken apart`]);
+    session.terminal.print([`protectedvm.twinrun.dev/${name} is being deleted`]);
     return 0;
   }
   const says = await waitForVm(session, {
     namespace,
     name,
-    stays: "it goes on without you; look with: kubectl twinrun status",
+    stays: "it continues in the background; check with: kubectl twinrun status",
     decide: (now) => decideFarewell(now, vm),
   });
   session.terminal.print([says]);
@@ -53,11 +53,11 @@ export async function runSwitchover(session: Session): Promise<number> {
     );
   }
   if (vm.status?.primary?.node === to) {
-    session.terminal.print([`the guest runs on ${to} already`]);
+    session.terminal.print([`the VM already runs on ${to}`]);
     return 0;
   }
   if (!listNodes(vm).includes(to)) {
-    throw usageWrong(`--to must be a node of one of its sides (${listNodes(vm).join(", ")}), not ${to}`);
+    throw usageWrong(`--to must be a node of one of its replicas (${listNodes(vm).join(", ")}), not ${to}`);
   }
   return sendRequest(session, vm, { tag: "switchover", to });
 }
@@ -83,11 +83,11 @@ async function overrideQuorum(session: Session, vm: ShownVm, node: string): Prom
   const why = invocation.texts.get("reason");
   const nodes = listNodes(vm);
   if (why === undefined) {
-    throw usageWrong("--force-owner needs --reason: it stays in the guest's record");
+    throw usageWrong("--force-owner needs --reason: it is stored in the VM's record");
   }
-  // A side that is away may not be among them; the operator knows.
+  // An unreachable side may be missing from the list; the operator checks that case.
   if (nodes.length > 1 && !nodes.includes(node)) {
-    throw usageWrong(`--force-owner must be a node of one of its sides (${nodes.join(", ")}), not ${node}`);
+    throw usageWrong(`--force-owner must be a node of one of its replicas (${nodes.join(", ")}), not ${node}`);
   }
   const obstacle = findOwnerObstacle(vm, node);
   if (obstacle !== undefined) {
@@ -110,19 +110,19 @@ export async function readOwnName({ cluster, call }: Session): Promise<string> {
     metadata: { name: "self" },
   };
   const { status } = await cluster.create(review, call);
-  return status?.userInfo?.username ?? "somebody whom the API server does not name";
+  return status?.userInfo?.username ?? "unknown user";
 }
 
-/** Writes the annotation and waits for what the operator makes of it. */
+/** Writes the annotation and waits for the operator's result. */
 export async function sendRequest(session: Session, vm: ShownVm, asked: Request): Promise<number> {
   const { name } = vm.metadata;
   const namespace = namespaceOf(vm);
   const decide = await submitRequest(session, vm, asked);
-  const stays = `the request stays; take it back with: kubectl annotate pvm -n ${namespace} ${name} ${annotationOf(asked)}-`;
+  const stays = `the request is still pending; cancel it with: kubectl annotate pvm -n ${namespace} ${name} ${annotationOf(asked)}-`;
   session.terminal.print([
     isToWait(session)
       ? await waitForVm(session, { namespace, name, stays, decide })
-      : `${asked.tag} of ${name} is asked for`,
+      : `${asked.tag} of ${name} was requested`,
   ]);
   return 0;
 }

@@ -1,4 +1,4 @@
-/** Candidates for a shell. Whatever goes wrong, there are just fewer of them: nobody reads an error between two keys. */
+/** Shell completion candidates. Errors only shorten the list, because a shell cannot show them. */
 import { type Cluster } from "../../../platform/kube/cluster.ts";
 import {
   type Suggestion,
@@ -12,7 +12,7 @@ import { listContexts, openCluster } from "../shell/connection.ts";
 import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
 import { CLEAR_WORD } from "./run-faults.ts";
 
-/** How long somebody who has pressed the tab key will wait. */
+/** Short, because the user is waiting at the prompt. */
 const PATIENCE_MS = 2_000;
 
 export async function runComplete(

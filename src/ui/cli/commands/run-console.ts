@@ -1,4 +1,4 @@
-/** `console`: the web console on this computer, with the credentials of the kubeconfig. */
+/** `console`: serves the web console locally, with the kubeconfig's credentials. */
 import { readPageFiles } from "../../console/page-files.ts";
 import { ConsoleServer } from "../../console/console-server.ts";
 import { LocalAuthenticator } from "../../console/local-authenticator.ts";
@@ -43,13 +43,13 @@ export async function runConsole({ invocation, terminal, environment, ...rest }:
     log,
   }).catch((error: unknown) => {
     if ((error as NodeJS.ErrnoException).code === "EADDRINUSE") {
-      throw usageWrong(`port ${port} is taken: choose another --port, or leave it out`);
+      throw usageWrong(`port ${port} is in use: choose another --port, or leave it out`);
     }
     throw error;
   });
   const writeAddress = (isLasting: boolean): string => `${server.address}/#ticket=${visitor.makeTicket(isLasting)}`;
   terminal.print([writeAddress(true)]);
-  terminal.say("Anyone who has this address can do what you can. It ends with this command (Ctrl+C).");
+  terminal.say("Anyone with this URL has your permissions. It is valid until you stop this command (Ctrl+C).");
   if (!refused.has("browser")) {
     openBrowser(writeAddress(false), environment, signal);
   }

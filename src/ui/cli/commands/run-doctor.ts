@@ -1,4 +1,4 @@
-/** `doctor`: reads, checks, says. */
+/** `doctor`: reads the cluster, runs the checks and prints the findings. */
 import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
 import { EXIT_STATUSES } from "../shell/cli-failure.ts";
 import { encodeReport, hasFailure, writeFindings } from "../../doctor/core/findings.ts";
@@ -13,7 +13,7 @@ import { parseSmokeTestFlags, runSmokeTest } from "./smoke-test.ts";
 export async function runDoctor(session: Session): Promise<number> {
   const { terminal, invocation } = session;
   const smokeTest = parseSmokeTestFlags(invocation);
-  // Whether there is a cluster at all is no finding among others.
+  // An unreachable cluster is an error, not a finding.
   await session.cluster.readServerVersion(session.call).catch((error: unknown) => {
     if (!hasKubeCode(error, "Forbidden")) {
       throw error;
@@ -34,7 +34,7 @@ export async function runDoctor(session: Session): Promise<number> {
   return hasFailure(groups) ? EXIT_STATUSES.Failed.status : 0;
 }
 
-/** Asks for all protected VMs if no namespace is given. Users who may not list all get those of their own namespace. */
+/** Lists all protected VMs if no namespace is given. Users who may not list all get those of their own namespace. */
 async function askVms(session: Session): Promise<Known<readonly ShownVm[]>> {
   const { texts, names } = session.invocation;
   if (texts.has("namespace") || names.length > 0) {

@@ -1,4 +1,4 @@
-/** `export`: a guest's disks become files. src/transfer/steps/disk-reading.ts copies them into raw files, which qemu-img converts. */
+/** `export`: writes a guest's disks to files. src/transfer/steps/disk-reading.ts copies them into raw files, which qemu-img converts. */
 import { access, constants, open, rename, rm, stat } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
 import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
@@ -42,7 +42,7 @@ export async function runExport(session: Session): Promise<number> {
   const rawPathOf = (disk: string): string => `${path}.${disk}.part`;
   const image = await readTransferImage(session);
   await copyDisks(session, { ...found, image, keep: keepInFiles(rawPathOf) }).catch((error: unknown) => {
-    terminal.say("what has arrived stays: start the same command again to go on");
+    terminal.say("the transferred data is kept: repeat the command to resume");
     throw error;
   });
   const copies = disks.map(({ disk }) => ({ disk, rawPath: rawPathOf(disk) }));
@@ -54,17 +54,21 @@ export async function runExport(session: Session): Promise<number> {
   return 0;
 }
 
-/** Copying may take hours: what would keep the file from being written is found before. */
+/** Checks the output path first, because copying may take hours. */
 async function assertWritable(given: string, format: ExportFormat, signal: AbortSignal): Promise<void> {
   const folder = dirname(resolve(given));
   await access(folder, constants.W_OK | constants.X_OK).catch((cause: unknown) => {
     const { code = "" } = cause as NodeJS.ErrnoException;
-    throw new CliFailure("Failed", `${given} cannot be written: ${folder} is not there or not yours (${code})`, {
-      cause,
-    });
+    throw new CliFailure(
+      "Failed",
+      `${given} cannot be written: ${folder} does not exist or is not writable (${code})`,
+      {
+        cause,
+      },
+    );
   });
   if ((await stat(given).catch(() => undefined))?.isDirectory() === true) {
-    throw new CliFailure("Failed", `${given} cannot be written: it is a folder; name a file in it`);
+    throw new CliFailure("Failed", `${given} cannot be written: it is a directory; name a file in it`);
   }
   if (format !== "raw") {
     await assertQemuImg(signal);
@@ -107,7 +111,7 @@ type Writing = {
   readonly copies: readonly Exported[];
 };
 
-/** Under another name until it is whole. */
+/** Writes to a temporary name, and renames the file when it is complete. */
 async function writeFiles(session: Session, { vm, machine, format, path, copies }: Writing): Promise<void> {
   const { terminal, signal } = session;
   const [first] = copies;

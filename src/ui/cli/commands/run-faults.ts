@@ -1,4 +1,4 @@
-/** `faults`: what failed of protected VMs, and `faults clear`: that it may be used again. */
+/** `faults` lists the faults of protected VMs; `faults clear` returns a component to service. */
 import { offerClear } from "../../core/confirmations.ts";
 import { confirm } from "../shell/confirm.ts";
 import {
@@ -14,7 +14,7 @@ import { readNamespace, readScope, readVm, readVerifiedVms, type Session } from 
 import { writeTable } from "../../../lib/table.ts";
 import { CliFailure, usageWrong } from "../../../lib/cli-failure.ts";
 
-/** The first word that is no name of a protected VM. */
+/** As the first argument, this is a subcommand rather than a VM name. */
 export const CLEAR_WORD = "clear";
 
 export async function runFaults(session: Session): Promise<number> {
@@ -30,7 +30,9 @@ async function showFaults(session: Session): Promise<number> {
   if (output === "json" || output === "yaml") {
     terminal.print([encodeOutput(encodeFaults(shown), output)]);
   } else if (shown.length === 0) {
-    terminal.say(`Nothing has failed${namespace === undefined ? "" : ` in namespace ${namespace}; -A looks in all`}.`);
+    terminal.say(
+      `Nothing has failed${namespace === undefined ? "" : ` in namespace ${namespace}; -A shows all namespaces`}.`,
+    );
   } else {
     printFaults(session, shown, { withNamespace: namespace === undefined, isWide: output === "wide" });
   }
@@ -55,7 +57,7 @@ async function clearFaults(session: Session, [name, what = "all", ...more]: read
     throw usageWrong("faults clear needs one NAME, and takes one COMPONENT, NODE or NODE/COMPONENT");
   }
   if (session.invocation.switches.has("all-namespaces")) {
-    throw usageWrong("faults clear is for one protected VM: leave out --all-namespaces");
+    throw usageWrong("faults clear is for one protected VM: omit --all-namespaces");
   }
   const vm = await readVm(session, await readNamespace(session), name);
   const offer = offerClear(vm, what);

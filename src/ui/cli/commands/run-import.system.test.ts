@@ -1,4 +1,4 @@
-/** `import` and `export` against a played API server, up to where something long would begin. */
+/** `import` and `export` against a fake API server, up to the start of the transfer. */
 import { afterAll, afterEach, beforeAll, expect, jest, test } from "@jest/globals";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -54,7 +54,7 @@ async function twinrun(...words: readonly string[]) {
 
 const GUEST = ["--name", "imported", "--nodes", "node-a,node-b", "--memory", "1Gi"];
 
-test("what a dry run prints is a template that makes the same", async () => {
+test("a dry run's output is a template that yields the same objects", async () => {
   const first = await twinrun("import", disk, ...GUEST, "--disk-bus", "sata", "--dry-run");
   expect(first).toMatchObject({ status: 0, printed: expect.stringContaining("bus: sata") });
   const second = await twinrun("import", disk, "--template", write("dry.yaml", first.printed), "--dry-run");
@@ -73,7 +73,7 @@ test.each([
     text: "kind: ProtectedVM\n---\nkind: ProtectedVM\n",
     says: ["--template", "ProtectedVM", "template.yaml", "2"],
   },
-])("a template that is $what is refused in words", async ({ text, says }) => {
+])("a template that is $what is refused with a clear message", async ({ text, says }) => {
   const { said } = await twinrun("import", disk, ...GUEST, "--template", write("template.yaml", text));
   expect(said).toEqual(textWith(says));
 });
@@ -92,14 +92,14 @@ test.each([
   },
 );
 
-test("a folder is refused with what to name instead", async () => {
+test("a directory is refused with what to name instead", async () => {
   expect((await twinrun("import", directory, ...GUEST)).said).toEqual(textWith());
 });
 
 test.each([
   { what: "a VMDK, before checksums", content: Buffer.concat(listVmdkParts<Uint8Array>(2 ** 20, [])), hasSums: true },
   { what: "a raw disk, before a volume is made", content: Buffer.alloc(1024), hasSums: false },
-])("qemu-img is missed for an OVA with $what", async ({ content, hasSums }) => {
+])("a missing qemu-img is reported for an OVA with $what", async ({ content, hasSums }) => {
   const machine = { name: "web", cores: 1, memoryBytes: 2 ** 30, isEfi: false, networks: [] };
   const disks = [{ content, fileBytes: content.length, virtualBytes: 2 ** 20, sum: "0".repeat(64) }];
   const parts = listOvaParts(machine, disks, 0);

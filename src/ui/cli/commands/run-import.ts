@@ -1,9 +1,9 @@
 /**
- * `import`: disk images become the volumes of a ProtectedVM.
+ * `import`: creates a ProtectedVM from disk images.
  *
- * An image is looked at and made raw on the machine of whoever imports it, under limits; what goes into the cluster are the bytes of
- * a disk, which nobody there has to understand. An attempt finds the raw file that an earlier one left, and
- * src/transfer/steps/volume-filling.ts finds what had arrived.
+ * Images are inspected and converted to raw on the user's host, with resource limits, so nothing in the cluster parses
+ * them. A retry reuses the raw file, and src/transfer/steps/volume-filling.ts skips the data that was already
+ * transferred.
  */
 import { readFile } from "node:fs/promises";
 import { describeDisk, type ImageSource, parseLooking, type SourceDisk } from "../../../transfer/files/image-search.ts";
@@ -39,7 +39,7 @@ export async function runImport(session: Session): Promise<number> {
   const planned = source.disks.map(({ header, identity }) => ({ virtualBytes: header.virtualBytes, identity }));
   const plan = planImport(wish, planned);
   const isDry = invocation.switches.has("dry-run");
-  // What would be refused in the end is refused here: reading and copying the disks may take hours.
+  // Validate first: reading and copying the disks may take hours.
   await assertAcceptable(session, wish, plan);
   const image = isDry ? "" : await prepareFilling(session, plan);
   const disks = await inspectSource(session, source);
@@ -49,7 +49,7 @@ export async function runImport(session: Session): Promise<number> {
   if (isDry) {
     const objects = [...plan.volumes.map(({ object }) => object), plan.vm];
     terminal.print([objects.map((object) => encodeOutput(object, "yaml")).join("\n---\n")]);
-    terminal.say("dry run: nothing was made");
+    terminal.say("dry run: nothing was created");
     return 0;
   }
   await assertConvertible(disks, await openWorkDirectory(invocation.texts.get("work-dir")), session.signal);
@@ -60,7 +60,7 @@ export async function runImport(session: Session): Promise<number> {
     fieldManager: CLI_FIELD_MANAGER,
     openDisk: (index) => openRawDisk(session, present(disks[index], "a disk for each volume")),
   }).catch((error: unknown) => {
-    terminal.say("what has arrived stays: start the same command again to go on");
+    terminal.say("the transferred data is kept: repeat the command to resume");
     throw error;
   });
   await cluster.create(plan.vm, { ...call, fieldManager: CLI_FIELD_MANAGER });
@@ -94,7 +94,7 @@ async function readTemplate(path: string | undefined): Promise<Json> {
   return parseTemplate(await findTemplate(content, path), path);
 }
 
-/** Checks what is in the way of the copy, and returns the image of the pod that makes it. */
+/** Checks the preconditions of the transfer, and returns the transfer pod's image. */
 async function prepareFilling(session: Session, { volumes, vm }: ImportPlan): Promise<string> {
   await assertNew(session, vm);
   await assertFillable(session, volumes);
@@ -108,7 +108,7 @@ async function openRawDisk({ invocation, terminal, signal }: Session, disk: Sour
     directory: await openWorkDirectory(invocation.texts.get("work-dir")),
     signal,
     onPercent: (percent) => {
-      terminal.showProgress(`making ${disk.name} raw: ${roundPercent(percent)}%`);
+      terminal.showProgress(`converting ${disk.name} to raw: ${roundPercent(percent)}%`);
     },
   });
   const source = await LocalVolume.open(raw.path, "read");

@@ -21,7 +21,7 @@ afterAll(() => {
   rmSync(stateDirectory, { recursive: true });
 });
 
-/** Takes nothing. */
+/** Rejects every request. */
 const receiver = createServer((_request, response) => response.writeHead(503).end());
 let config: WatchdogConfig;
 beforeAll(async () => {
@@ -34,7 +34,7 @@ beforeAll(async () => {
 
 const tls = { certPath: "/none", keyPath: "/none", caPath: "/none" };
 
-/** Carries out in this process what a pod would be asked for. */
+/** Runs a pod's exec command in this process. */
 function runInPod(command: readonly string[]): unknown {
   const [node, program, ...args] = command;
   expect([node, program]).toEqual(["node", "src/main/watchdog.ts"]);
@@ -79,7 +79,7 @@ async function type(
   return printed.join("\n");
 }
 
-test("shows what is open with its remedy, as the watchdog in the pod tells it", async () => {
+test("shows open incidents and their remedies, as reported by the watchdog's pod", async () => {
   const nowMs = Date.now();
   const state: WatchState = {
     ...startWatch(nowMs),

@@ -1,4 +1,4 @@
-/** `incidents`, `incidents ack` and `notify test`: the watchdog's incidents and notices. */
+/** `incidents`, `incidents ack` and `notify test`: the watchdog's incidents and notifications. */
 import { findStaleness, writeIncidents } from "../../../monitoring/watchdog/core/incident-report.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
 import { type Session } from "../shell/session.ts";
@@ -13,7 +13,7 @@ export async function runIncidents(session: Session): Promise<number> {
     return showIncidents(session);
   }
   if (word !== "ack" || incident === undefined || more.length > 0) {
-    throw usageWrong("incidents takes nothing, or ack and one INCIDENT such as node/node-a");
+    throw usageWrong("incidents takes no arguments, or ack and one INCIDENT such as node/node-a");
   }
   const seconds = Math.round((session.invocation.numbers.get("for") ?? DEFAULT_ACK_MS) / 1_000);
   return printAnswer(session, ["ack", incident, `--for=${seconds}s`, "--by=kubectl-twinrun"]);
@@ -21,7 +21,7 @@ export async function runIncidents(session: Session): Promise<number> {
 
 export async function runNotify(session: Session): Promise<number> {
   if (session.invocation.names[0] !== "test") {
-    throw usageWrong("notify takes the word test, and sends a test message");
+    throw usageWrong("notify needs the subcommand test, which sends a test notification");
   }
   return printAnswer(session, ["notify", "test"]);
 }

@@ -1,4 +1,4 @@
-/** `logs`: writes a support bundle. */
+/** `support-bundle`: writes the archive. */
 import { createWriteStream } from "node:fs";
 import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
 import { collectBundle } from "../../doctor/support-bundle.ts";
@@ -21,7 +21,7 @@ export async function runLogs(session: Session): Promise<number> {
   });
   const path = invocation.texts.get("file") ?? `${name}.tar`;
   await writeBundle(session, path, encodeTar(files, madeAtMs));
-  terminal.say(`${files.length} files in ${path === "-" ? "the tar" : path}; look through it before you send it`);
+  terminal.say(`${files.length} files in ${path === "-" ? "the tar" : path}; review it before you share it`);
   return 0;
 }
 

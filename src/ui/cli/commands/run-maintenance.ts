@@ -1,4 +1,4 @@
-/** `maintenance NODE begin|end|status`: the mark on the node, and the waiting for what the operator makes of it. */
+/** `maintenance NODE begin|end|status`: annotates the node and waits for the operator. */
 import { type Json } from "../../../lib/json-merge.ts";
 import { findMaintenance } from "../../../cluster/core/objects/maintenance.ts";
 import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
@@ -72,7 +72,7 @@ async function begin(session: Session, name: string): Promise<number> {
   return wait(session, name, decideEmptied);
 }
 
-/** If two maintenances begin at the same moment on two nodes, neither may go on: each looks again and removes its mark. */
+/** If maintenance begins on two nodes at once, neither may proceed: each checks again and removes its annotation. */
 async function mark(session: Session, { node }: MaintenanceFacts): Promise<void> {
   const reason = session.invocation.texts.get("reason") ?? "";
   const since = new Date().toISOString();
@@ -121,7 +121,7 @@ async function end(session: Session, name: string): Promise<number> {
 
 async function wait(session: Session, name: string, decide: (facts: MaintenanceFacts) => WaitStep): Promise<number> {
   const says = await waitUntil(session, {
-    stays: `it goes on without you; look with: kubectl twinrun maintenance ${name} status`,
+    stays: `it continues in the background; check with: kubectl twinrun maintenance ${name} status`,
     look: async () => decide(await readFacts(session, name)),
   });
   session.terminal.print([says]);

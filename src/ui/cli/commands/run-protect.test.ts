@@ -1,4 +1,4 @@
-/** `protect`, `status`, `describe` and `failover` for a VM that runs, against a played API server; the test is the operator. */
+/** `protect`, `status`, `describe` and `failover` for a VM that runs, against a fake API server; the test is the operator. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -115,7 +115,7 @@ describe("protect of a VM that runs", () => {
     expect((await ended).status).toBe(0);
   });
 
-  test("shows the progress, the pause, and the way back", async () => {
+  test("shows the progress, the pause, and the command to switch back", async () => {
     const { ended, see } = start(`${PROTECT} --max-pause 1s --wait`, "--context", "my lab");
     await see("protectedvm.twinrun.dev/billing created");
     expect(findSample(api, "ProtectedVM", "billing")).toMatchObject({
@@ -223,7 +223,7 @@ describe("protect of a VM that runs", () => {
   });
 });
 
-describe("a guest on its way", () => {
+describe("a migrating VM", () => {
   beforeEach(async () => {
     await twinrun("protect billing --selector kubevirt.io/schedulable=true --force");
   });
@@ -240,7 +240,7 @@ describe("a guest on its way", () => {
     expect(await twinrun("protect billing")).toEqual({ status: 0, said: expect.stringContaining("unchanged") });
   });
 
-  test("fails doctor when it stands still for longer than it may", async () => {
+  test("fails doctor when it is paused for longer than it may", async () => {
     report({ phase: "Switch", since: new Date(Date.now() - 60 * 60_000).toISOString() });
     expect((await twinrun("doctor billing")).said).toMatch(/FAIL +LiveProtection: .*60m[^]*--force-owner NODE/);
   });

@@ -1,4 +1,4 @@
-/** `protect`: checks first, then makes the ProtectedVM. */
+/** `protect`: runs the checks, then creates the ProtectedVM. */
 import { machineNameOf } from "../../../api/recover-from.ts";
 import { examineDraft } from "../../doctor/examine.ts";
 import { type ClusterFacts } from "../../doctor/core/facts.ts";
@@ -26,7 +26,7 @@ export async function runProtect(session: Session): Promise<number> {
   }
   const name = existing?.metadata.name ?? (await createProtection(session, namespace));
   if (invocation.switches.has("dry-run")) {
-    terminal.say("dry run: nothing was made");
+    terminal.say("dry run: nothing was created");
   } else if (isToWait(session)) {
     terminal.print([await waitForReady(session, { namespace, name })]);
   } else {
@@ -52,12 +52,12 @@ async function createProtection(session: Session, namespace: string): Promise<st
   return name;
 }
 
-/** The restart is offered only if it would mend everything. */
+/** The restart is offered only if it would fix everything. */
 function assertMended({ invocation }: Session, groups: readonly FindingGroup[]): void {
   const failures = groups.flatMap(({ findings }) => findings).filter(({ level }) => level === "failure");
   if (failures.length > 0 && !invocation.switches.has("force")) {
     const remedies = failures.every(({ check }) => check === RESTART_CHECK) ? listRemedies(invocation) : [];
-    const says = `nothing was made: ${failures.length} to mend first (--force makes it all the same)`;
+    const says = `nothing was created: ${failures.length} to fix first (--force creates it anyway)`;
     throw new CliFailure("Refused", [says, ...remedies].join("\n"));
   }
 }
@@ -69,11 +69,12 @@ function showGroups({ terminal }: Session, groups: readonly FindingGroup[]): voi
   }
 }
 
-/** If no nodes are named, the message lists the nodes that could be. */
+/** If no nodes are given, the error lists the eligible ones. */
 function assertPlacement({ invocation: { texts } }: Session, facts: ClusterFacts): void {
   if (!texts.has("nodes") && !texts.has("selector")) {
     const fit = listFitNodes(facts).map(({ metadata }) => metadata.name);
-    const advice = fit.length < 2 ? "kubectl twinrun doctor says what nodes lack" : `fit are: ${fit.join(", ")}`;
+    const advice =
+      fit.length < 2 ? "kubectl twinrun doctor shows why nodes are not eligible" : `eligible nodes: ${fit.join(", ")}`;
     throw usageWrong(`protect needs --nodes A,B or --selector KEY=VALUE; ${advice}`);
   }
 }

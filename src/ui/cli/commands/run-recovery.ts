@@ -1,4 +1,4 @@
-/** `recovery`: a word that says what is wanted of recovery points, and what that word does. */
+/** `recovery`: subcommand dispatch, and the `points` and `report` subcommands. */
 import { RECOVERY_VERBS, type RecoveryVerb } from "../shell/command-table.ts";
 import { type CsvRow, writeCsv } from "../../../lib/csv.ts";
 import { encodeOutput } from "../../../platform/kube/object-text.ts";
@@ -20,7 +20,7 @@ import { CliFailure, usageWrong } from "../../../lib/cli-failure.ts";
 import { LISTED_POINTS_MAX } from "../../../api/recovery-schemas.ts";
 import { verifyVmStatus } from "../../../cluster/informers/operator-health.ts";
 
-/** The names of the command line are those after the word. */
+/** Each gets `invocation.names` without the subcommand. */
 const RUN: Readonly<Record<RecoveryVerb, (session: Session) => Promise<number>>> = {
   points: showPoints,
   report: showReport,
@@ -54,7 +54,7 @@ async function showPoints(session: Session): Promise<number> {
     return 0;
   }
   if (points.length === 0) {
-    const why = findVmCondition(vm, "RecoveryPointFresh")?.message ?? "the operator has not looked yet";
+    const why = findVmCondition(vm, "RecoveryPointFresh")?.message ?? "the operator has not reported yet";
     terminal.say(`No recovery point of ${name} is known: ${why}`);
     return 0;
   }
@@ -74,12 +74,12 @@ async function readOnlyVm(session: Session): Promise<ShownVm> {
     throw usageWrong("recovery points needs one NAME, as in: kubectl twinrun recovery points web");
   }
   if (switches.has("all-namespaces") || numbers.has("since")) {
-    throw usageWrong("recovery points is for one protected VM: leave out --all-namespaces and --since");
+    throw usageWrong("recovery points is for one protected VM: omit --all-namespaces and --since");
   }
   const vm = await readVm(session, await readNamespace(session), name);
   if (!hasPolicy(vm)) {
     const remedy = "name a DRPolicy in spec.disasterRecovery.policyRef";
-    throw new CliFailure("Failed", `no recovery points are made of ${name}: ${remedy}`);
+    throw new CliFailure("Failed", `${name} has no DRPolicy: ${remedy}`);
   }
   return vm;
 }
@@ -95,8 +95,8 @@ async function showReport(session: Session): Promise<number> {
     return 0;
   }
   if (rows.length === 0) {
-    const where = namespace === undefined ? "in any namespace" : `in namespace ${namespace}; -A looks in all`;
-    terminal.say(`No recovery points are made of any protected VM ${where}.`);
+    const where = namespace === undefined ? "in any namespace" : `in namespace ${namespace}; -A shows all namespaces`;
+    terminal.say(`No protected VM has a DRPolicy ${where}.`);
     return 0;
   }
   const headless = invocation.switches.has("no-headers");
@@ -105,7 +105,7 @@ async function showReport(session: Session): Promise<number> {
   return 0;
 }
 
-/** False where a table is wanted. */
+/** Returns false if the output format is a table. */
 function printForPrograms({ invocation, terminal }: Session, value: unknown, rows: readonly CsvRow[]): boolean {
   const output = invocation.texts.get("output") ?? "table";
   if (output === "json" || output === "yaml") {

@@ -1,4 +1,4 @@
-/** `resync`: the standby is given a whole copy once more, whatever both sides believe to have in common. */
+/** `resync`: requests a full copy to the standby, regardless of change tracking. */
 import { askResync, encodeResync } from "../../core/confirmations.ts";
 import { confirm } from "../shell/confirm.ts";
 import { CLI_FIELD_MANAGER } from "./run-changes.ts";
@@ -15,6 +15,6 @@ export async function runResync(session: Session): Promise<number> {
     ...call,
     fieldManager: CLI_FIELD_MANAGER,
   });
-  terminal.print([`a whole copy of ${name} is asked for; follow it with: kubectl twinrun status ${name} --watch`]);
+  terminal.print([`a full resync of ${name} was requested; follow it with: kubectl twinrun status ${name} --watch`]);
   return 0;
 }

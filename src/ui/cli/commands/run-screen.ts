@@ -1,4 +1,4 @@
-/** `screen`: a port of this machine that leads to the guest's screen, and a VNC viewer that connects to it. */
+/** `vnc`: proxies a local port to the guest's VNC console, and starts a viewer. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { createServer, type Server, type Socket } from "node:net";
@@ -30,7 +30,7 @@ export async function runScreen(session: Session): Promise<number> {
   const isProxyOnly = invocation.switches.has("proxy-only");
   const program = isProxyOnly ? undefined : chooseViewer(invocation.texts.get("viewer"));
   const window = await openWindow(session, "screen");
-  // Says at once what would keep the viewer from connecting.
+  // Connect once first, so that errors are reported before the viewer starts.
   const takesOver = invocation.switches.has("take-over");
   const trial = await connectGuest(session, window, { patienceMs: PATIENCE_MS.first, signal, takesOver });
   trial.terminate();
@@ -39,7 +39,7 @@ export async function runScreen(session: Session): Promise<number> {
   try {
     if (program === undefined) {
       terminal.print([String(port)]);
-      terminal.say(`Connect a VNC viewer to ${HOST}::${port}. Press Ctrl+C to end.`);
+      terminal.say(`Connect a VNC viewer to ${HOST}::${port}. Press Ctrl+C to exit.`);
       await Promise.race([proxy.refused, untilAborted(signal)]);
       return 0;
     }
@@ -55,17 +55,17 @@ function chooseViewer(wanted: string | undefined): string {
   if (found === undefined) {
     throw new CliFailure(
       "Failed",
-      `there is no ${VIEWERS.join(" and no ")} on this machine: install one, name another viewer with --viewer, or use --proxy-only`,
+      `there is no ${VIEWERS.join(" and no ")} on this host: install one, name another viewer with --viewer, or use --proxy-only`,
     );
   }
   return found;
 }
 
-/** Two colons stand before a port; after one colon viewers expect the number of a display. */
+/** Viewers read HOST::N as a port, and HOST:N as a display number. */
 const addressFor = (program: string, port: number): string =>
   basename(program) === "remote-viewer" ? `vnc://${HOST}:${port}` : `${HOST}::${port}`;
 
-/** Most viewers end with their connection. Then they are started again, unless it was the user who ended them. */
+/** Most viewers exit when disconnected, so the viewer is restarted unless the user closed it. */
 async function showInViewer(
   { terminal, signal }: Session,
   proxy: ScreenProxy,
@@ -85,7 +85,7 @@ async function showInViewer(
       stop();
     }
     if (status !== 0 && !proxy.hasServed && !signal.aborted) {
-      const says = `${program} ended with status ${status ?? "unknown"} before it connected`;
+      const says = `${program} exited with status ${status ?? "unknown"} before it connected`;
       throw new CliFailure("Failed", `${says}: name another viewer with --viewer, or use --proxy-only`);
     }
     if (signal.aborted || !proxy.isWanted) {
@@ -109,7 +109,7 @@ function untilEnded(viewer: ChildProcess, program: string): Promise<number | nul
   });
 }
 
-/** Joins each connection of a viewer to one of the guest's screen, one at a time. */
+/** Forwards viewer connections to the guest's VNC console, one at a time. */
 class ScreenProxy {
   readonly #session: Session;
   readonly #window: GuestWindow;
@@ -117,9 +117,9 @@ class ScreenProxy {
   #viewer: Socket | undefined;
   #refuse: (failure: unknown) => void = () => undefined;
   hasServed = false;
-  /** Whether the last connection was ended by the guest's side, so that the user still wants to see the screen. */
+  /** True if the server, not the user, closed the last connection. */
   isWanted = false;
-  /** Rejects when the screen cannot be had any more. */
+  /** Rejects when the VNC console is no longer available. */
   readonly refused: Promise<never>;
 
   constructor(session: Session, window: GuestWindow) {
@@ -172,7 +172,7 @@ class ScreenProxy {
     }
   }
 
-  /** Resolves when the viewer or the guest's side has ended the connection. */
+  /** Resolves when the viewer or the server closes the connection. */
   async #join(viewer: Socket): Promise<void> {
     const { signal, terminal } = this.#session;
     this.isWanted = false;
@@ -193,7 +193,7 @@ class ScreenProxy {
       });
     });
     const stream = createWebSocketStream(socket);
-    pipeline(stream, viewer, stream).catch(() => undefined); // What ended it is in the close code.
+    pipeline(stream, viewer, stream).catch(() => undefined); // The close code gives the reason.
     const end = await Promise.race([broken, left]);
     socket.terminate();
     if (end === undefined) {
@@ -204,6 +204,6 @@ class ScreenProxy {
       throw new CliFailure("Refused", says);
     }
     this.isWanted = true;
-    terminal.say(says === "" ? "The connection to the screen broke off." : `${says}.`);
+    terminal.say(says === "" ? "The connection to the VNC console was lost." : `${says}.`);
   }
 }

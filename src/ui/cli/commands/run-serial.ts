@@ -1,4 +1,4 @@
-/** `serial`: this terminal becomes that of the guest. */
+/** `serial`: attaches the terminal to the guest's serial console. */
 import { type WebSocket } from "ws";
 import { decideReturn } from "../../../api/guest-streams.ts";
 import { type ConnectionEnd, connectGuest, openWindow, PATIENCE_MS } from "../shell/guest-connection.ts";
@@ -6,7 +6,7 @@ import { type Session } from "../shell/session.ts";
 import { type Terminal } from "../shell/terminal.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
 
-/** Ctrl+], as telnet and virtctl have it. */
+/** Ctrl+], as in telnet and virtctl. */
 const LEAVE_KEY = 0x1d;
 
 export async function runSerial(session: Session): Promise<number> {
@@ -18,7 +18,7 @@ export async function runSerial(session: Session): Promise<number> {
     signal: session.signal,
     takesOver,
   });
-  terminal.say(`Connected to the serial line of ${window.name}. Press Ctrl+] to leave, Enter if you see nothing.`);
+  terminal.say(`Connected to the serial console of ${window.name}. Press Ctrl+] to leave, Enter if you see nothing.`);
   const leaving = new AbortController();
   const signal = AbortSignal.any([session.signal, leaving.signal]);
   let socket = first;
@@ -71,7 +71,7 @@ function showLine(socket: WebSocket, terminal: Terminal, signal: AbortSignal): P
     });
     socket.on("close", (code, reason) => {
       signal.removeEventListener("abort", leave);
-      resolve({ code, says: reason.length === 0 ? "the connection broke off" : reason.toString() });
+      resolve({ code, says: reason.length === 0 ? "the connection was lost" : reason.toString() });
     });
     socket.resume();
   });

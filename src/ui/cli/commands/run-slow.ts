@@ -1,4 +1,4 @@
-/** `slow`: how the services of guests answer, and why they are slow; `advise`: what to change of a guest for good. */
+/** `slow`: response times of guests' services, and causes of slowdowns. `advise`: long-term sizing and placement advice. */
 import { adviseVm } from "../../core/advice-text.ts";
 import { buildServiceMap } from "../../core/service-map.ts";
 import { isProbed, rankServices, summarizeService } from "../../core/service-summary.ts";
@@ -33,7 +33,7 @@ async function readAsked(session: Session): Promise<Asked> {
   return { namespace, vms, named: session.invocation.names.length > 0 ? vms[0] : undefined, style };
 }
 
-/** Prints `value` if -o asks for JSON or YAML, and says whether it did. */
+/** Prints `value` and returns true if -o is JSON or YAML. */
 function printForPrograms({ invocation, terminal }: Session, value: unknown): boolean {
   const output = invocation.texts.get("output");
   if (output !== "json" && output !== "yaml") {
@@ -44,7 +44,7 @@ function printForPrograms({ invocation, terminal }: Session, value: unknown): bo
 }
 
 function sayNoProbes({ terminal }: Session, namespace: string | undefined): void {
-  const where = namespace === undefined ? "" : ` in namespace ${namespace}; -A looks in all`;
+  const where = namespace === undefined ? "" : ` in namespace ${namespace}; -A shows all namespaces`;
   terminal.say(`No protected VM has probes${where}. \`kubectl twinrun slow NAME\` shows how to add one.`);
 }
 
@@ -112,7 +112,7 @@ export async function runAdvise(session: Session): Promise<number> {
   } else if (named === undefined) {
     sayNoProbes(session, namespace);
   } else {
-    session.terminal.print(["Usage is recorded only of guests with probes.", ...writeFirstProbe(named)]);
+    session.terminal.print(["Usage is recorded only for VMs with probes.", ...writeFirstProbe(named)]);
   }
   return 0;
 }

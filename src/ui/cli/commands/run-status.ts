@@ -1,4 +1,4 @@
-/** `status`, `describe` and `events`: what is to be seen. */
+/** Read-only commands: `status`, `describe` and `events`. */
 import { keyOf } from "../../../platform/kube/kube-object.ts";
 import { writeDescription } from "../display/description.ts";
 import { sortEvents, type KubeEvent } from "../../../cluster/core/objects/object-views.ts";
@@ -86,7 +86,7 @@ const listColumns = (
     isWide: invocation.texts.get("output") === "wide",
   });
 
-/** A line for each change that is to be seen in it; ages alone are none. */
+/** Prints a row whenever a visible value other than an age changes. */
 async function watchStatus(session: Session, namespace: string | undefined): Promise<void> {
   const { terminal, invocation } = session;
   const isWanted = ({ metadata }: ShownVm): boolean =>
@@ -161,9 +161,7 @@ export async function runEvents(session: Session): Promise<number> {
   if (form !== undefined) {
     session.terminal.print([encodeOutput(encodeObjects(events, false), form)]);
   } else if (events.length === 0) {
-    session.terminal.say(
-      "No events of protected VMs. (Kubernetes forgets events after an hour, unless told otherwise.)",
-    );
+    session.terminal.say("No events of protected VMs. (By default, Kubernetes deletes events after an hour.)");
   } else {
     printEvents(session, events, { namespace, headless: session.invocation.switches.has("no-headers") });
   }
@@ -176,7 +174,7 @@ type EventStyle = {
   readonly widths?: readonly number[];
 };
 
-/** Returns the widths, for more of the same table. */
+/** Returns the column widths, so that later rows align. */
 function printEvents({ terminal }: Session, events: readonly KubeEvent[], style: EventStyle): readonly number[] {
   const { namespace, headless, widths = [] } = style;
   const columns = listEventColumns({ withNamespace: namespace === undefined, withObject: true, nowMs: Date.now() });
@@ -186,8 +184,8 @@ function printEvents({ terminal }: Session, events: readonly KubeEvent[], style:
 }
 
 /**
- * Of the namespace of the ProtectedVMs, or of all: events of a standby or a GuestPair elsewhere are followed only with -A. Whose
- * sides have moved meanwhile is asked anew at each event.
+ * Watches one namespace, or all with -A, which is needed for a standby or GuestPair in another namespace. The related
+ * objects are recomputed for each event, because sides may move.
  */
 async function watchEvents(session: Session, namespace: string | undefined, vms: readonly ShownVm[]): Promise<void> {
   const { invocation } = session;

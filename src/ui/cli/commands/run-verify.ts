@@ -1,4 +1,4 @@
-/** `verify`: the standby's memory and disks are compared with the guest's, while both go on. */
+/** `verify`: compares the standby's memory and disks with the primary's while the guest runs. */
 import { isToWait, waitForVm } from "../shell/follow.ts";
 import { kinds, readNamespace, readVm, type Session } from "../shell/session.ts";
 import {
@@ -34,14 +34,14 @@ export async function runVerify(session: Session): Promise<number> {
     fieldManager: CLI_FIELD_MANAGER,
   });
   if (!isToWait(session)) {
-    terminal.print([`a verification of ${name} is asked for; kubectl twinrun describe ${name} shows what comes of it`]);
+    terminal.print([`a verification of ${name} was requested; kubectl twinrun describe ${name} shows the result`]);
     return 0;
   }
   const seen: { last?: VerifyOutcome | undefined } = {};
   const says = await waitForVm(session, {
     namespace,
     name,
-    stays: `it goes on without you; look with: kubectl twinrun describe ${name}`,
+    stays: `it continues in the background; check with: kubectl twinrun describe ${name}`,
     decide: (now) => {
       seen.last = now?.status?.verification?.last;
       return decideVerification(now, { asked, node: vm.status?.primary?.node });

@@ -28,7 +28,7 @@ export async function runVersion(session: Session): Promise<number> {
 
 async function readVersions(session: Session): Promise<Versions> {
   const { cluster, call, systemNamespace: namespace } = session;
-  // Asked first, and without a fallback: if there is no cluster, the user should hear that.
+  // Read first and without a fallback, so that an unreachable cluster is reported.
   const { gitVersion } = await cluster.readServerVersion(call);
   const [kubevirts, deployments, daemonSets] = await Promise.all([
     ask(listObjects<KubeVirt>(session, kinds.kubevirt)),
@@ -46,7 +46,7 @@ async function readVersions(session: Session): Promise<Versions> {
 
 function write<Value>(fact: Known<Value>, make: (value: Value) => string | undefined): string {
   return fact.tag === "unknown"
-    ? "unknown (it may not be read)"
+    ? "unknown (cannot be read)"
     : fact.tag === "absent"
       ? "none"
       : (make(fact.value) ?? "none");

@@ -1,4 +1,4 @@
-/** What the smoke test does with its VM, through the same requests as `verify`, `failover` and `serial`. */
+/** Steps of the smoke test. They use the same requests as `verify`, `failover` and `serial`. */
 import { randomUUID } from "node:crypto";
 import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";

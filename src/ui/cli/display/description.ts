@@ -36,7 +36,7 @@ export function writeDescription(described: Described, paint: Paint): readonly s
     ...writeFields("", listHeadFields(vm, described.nowMs)),
     ...writeSection("Placement", writeFields("  ", listPlacementFields(vm))),
     ...writeSection("Live protection", writeFields("  ", listLiveFields(vm, described.nowMs))),
-    ...writeSection("Figures", writeFields("  ", listFigureFields(vm))),
+    ...writeSection("Metrics", writeFields("  ", listFigureFields(vm))),
     ...writeSection("Services", writeServices(vm, described.nowMs, paint)),
     ...writeSection("Links", writeLinks(vm)),
     ...writeSection("Disks", writeDisks(vm)),
@@ -45,7 +45,7 @@ export function writeDescription(described: Described, paint: Paint): readonly s
       writeFields("  ", listVerificationFields(vm.status?.verification, described.nowMs)),
     ),
     ...writeSection("Recovery points", writeFields("  ", listRecoveryFields(vm, described.nowMs))),
-    ...writeSection("Return", writeFields("  ", listReturnFields(vm))),
+    ...writeSection("Failback", writeFields("  ", listReturnFields(vm))),
     ...writeSection("Last failover", writeFields("  ", listFailoverFields(vm, described.nowMs))),
     ...writeSection("History", writeHistory(vm, described.nowMs)),
     ...writeSection("Faults", writeFaults(vm, described.nowMs, paint)),
@@ -90,7 +90,7 @@ function writeHistory({ status }: ShownVm, nowMs: number): readonly string[] {
     { head: "PRIMARY", cell: ({ primary }) => primary ?? "<none>" },
     { head: "STANDBY", cell: ({ standby }) => standby ?? "<none>" },
     { head: "READY", cell: ({ ready }) => (ready ? "True" : "False") },
-    { head: "WHAT HAPPENED", cell: ({ says, by }) => (by === undefined ? says : `${says} (asked for by ${by})`) },
+    { head: "WHAT HAPPENED", cell: ({ says, by }) => (by === undefined ? says : `${says} (requested by ${by})`) },
   ];
   return status?.history === undefined || status.history.length === 0
     ? []
@@ -121,7 +121,7 @@ function writeFaults(vm: ShownVm, nowMs: number, paint: Paint): readonly string[
   return shown.length === 0 ? [] : indentLines(writeTable(columns, shown, { paint }));
 }
 
-/** True is good for some and bad for others. */
+/** Condition types with negative polarity. */
 const GOOD_WHEN_FALSE = new Set(["Reconciling", "Stalled"]);
 
 function writeConditions(conditions: readonly KubeCondition[], nowMs: number, paint: Paint): readonly string[] {

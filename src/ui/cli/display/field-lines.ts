@@ -1,4 +1,4 @@
-/** Named values, one a line, in the style of kubectl describe. */
+/** Named values, one per line, in the style of kubectl describe. */
 import { type DescribedField } from "../../core/described-fields.ts";
 import { oneLine } from "../../../lib/table.ts";
 

@@ -42,13 +42,13 @@ const nameOf = (
   style: ReportStyle,
 ): string => (style.withNamespace ? `${namespace}/${name}` : name);
 
-/** The sentence after the name of its guest, unless it begins with that name. */
+/** Prefixes the sentence with the guest's name, unless it already starts with it. */
 function writeAbout({ metadata }: ShownVm, sentence: string, style: ReportStyle): string {
   const rest = sentence.startsWith(`${metadata.name} `) ? sentence.slice(metadata.name.length) : `: ${sentence}`;
   return style.paint.strong(nameOf(metadata, style)) + oneLine(rest);
 }
 
-/** What stands below the table of all services: the sentence of each that is not in time, and the map. */
+/** Formats the notes below the service table: a sentence for each service that is not healthy, and the map. */
 export function writeServiceNotes(
   services: readonly ShownService[],
   map: ServiceMap,
@@ -60,7 +60,7 @@ export function writeServiceNotes(
   return separate(sentences, writeMap("Service map:", listMapRows(map), style));
 }
 
-/** All that is known of the services of one guest. */
+/** Formats the full report for one guest. */
 export function writeServiceReport(
   { vm, summary }: ShownService,
   map: ServiceMap,
@@ -95,7 +95,7 @@ export const writeFirstProbe = ({ metadata: { name, namespace = "default" } }: S
   `kubectl edit pvm ${name} -n ${namespace}`,
 ];
 
-/** A remedy is offered only for what is known to be slow now. */
+/** A remedy is offered only for a slowdown that is known to be ongoing. */
 function writeSlowdown(
   slowdown: Slowdown,
   { summary }: ShownService,

@@ -18,9 +18,9 @@ import { readOutageMessage } from "../../../cluster/core/objects/operator-outage
 
 export type StatusTable = {
   readonly withNamespace: boolean;
-  /** Whether recovery points are made of any VM. */
+  /** True if any VM has a DRPolicy. */
   readonly withRecovery: boolean;
-  /** Whether any VM has probes. */
+  /** True if any VM has probes. */
   readonly withProbes?: boolean;
   readonly isWide: boolean;
   readonly nowMs: number;
@@ -31,7 +31,7 @@ const orNone = (value: string | number | undefined): string => (value === undefi
 
 const ready = (vm: ShownVm): string => findVmCondition(vm, "Ready")?.status ?? "Unknown";
 
-/** Red is for a person to mend; yellow mends itself. */
+/** Red needs user action; yellow recovers automatically. */
 function paintReady(vm: ShownVm): keyof Paint | undefined {
   if (findVmCondition(vm, "Stalled")?.status === "True" || findVmCondition(vm, "QuorumReachable")?.status === "False") {
     return "bad";
@@ -42,14 +42,14 @@ function paintReady(vm: ShownVm): keyof Paint | undefined {
   return ready(vm) === "True" ? "good" : "doubtful";
 }
 
-/** A guest that stands still is as well protected as one that runs. One that migrates has the phase of that beside the reason. */
+/** Appends the guest state or migration phase to the reason. A paused guest is still protected. */
 function writeReason(vm: ShownVm): string {
   const reason = orNone(findVmCondition(vm, "Ready")?.reason);
   const state = findMigration(vm)?.phase ?? vm.status?.guestState;
   return state === undefined ? reason : `${reason},${state}`;
 }
 
-/** `yes`, or how far the copy is. */
+/** `yes`, or the resync progress. */
 function writeSync(vm: ShownVm): string {
   const inSync = findVmCondition(vm, "InSync");
   if (inSync?.status === "True") {
@@ -101,7 +101,7 @@ const writeServices = (vm: ShownVm, nowMs: number): string => (isProbed(vm) ? su
 
 const writeRate = (perSecond: number | undefined): string => (perSecond === undefined ? none : `${round(perSecond)}/s`);
 
-/** What a person has to do is shown before the state of the guest. */
+/** A required user action takes precedence over the guest's state. */
 function writeMessage(vm: ShownVm): string {
   return readOutageMessage(vm) ?? writeReportedMessage(vm);
 }

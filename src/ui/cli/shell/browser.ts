@@ -20,7 +20,7 @@ export function openBrowser(url: string, environment: NodeJS.ProcessEnv, signal:
 
 function writeRedirect(url: string, signal: AbortSignal): string | undefined {
   try {
-    // A browser from a snap, as on Ubuntu, has its own /tmp and cannot read hidden folders.
+    // A browser from a snap, as on Ubuntu, has its own /tmp and cannot read hidden directories.
     const parent = existsSync(join(homedir(), "snap")) ? homedir() : tmpdir();
     const directory = mkdtempSync(join(parent, "twinrun-console-"));
     const remove = (): void => {

@@ -6,7 +6,7 @@ import { CliFailure } from "../../../lib/cli-failure.ts";
 
 const parse = (line: string) => parseCommandLine(line === "" ? [] : line.split(" "));
 
-describe("a command line that is right", () => {
+describe("a valid command line", () => {
   test.each([
     { line: "", command: "help" },
     { line: "--help", command: "help" },
@@ -38,7 +38,7 @@ describe("a command line that is right", () => {
   });
 });
 
-describe("a command line that is wrong names the part and what would be right", () => {
+describe("an invalid command line gets an error that names the argument and the fix", () => {
   test.each([
     { line: "statsu", says: ["statsu", "status"] },
     { line: "frobnicate", says: "status, describe, protect" },
@@ -61,7 +61,7 @@ describe("a command line that is wrong names the part and what would be right", 
 describe("the ProtectedVM of a command line", () => {
   const draft = (line: string) => parseDraft(parse(line), "shop");
 
-  test("holds what was said and nothing else", () => {
+  test("has only the given settings", () => {
     expect(draft("protect web --nodes node-a,node-b --detection-timeout 1s --allow-restart").object).toEqual({
       apiVersion: "twinrun.dev/v1alpha1",
       kind: "ProtectedVM",

@@ -1,4 +1,4 @@
-/** The command line, turned into what it means or into a sentence that says which part of it is wrong and what would be right. */
+/** Command-line parser. Its errors name the invalid argument and the fix. */
 import {
   COMMAND_NAMES,
   COMMANDS,
@@ -30,7 +30,7 @@ type Values = Readonly<Record<string, unknown>>;
 
 const isFlagName = (name: string): name is FlagName => (FLAG_NAMES as readonly string[]).includes(name);
 
-/** Throws a CliFailure UsageWrong. Flags may stand before the command, as kubectl lets them. */
+/** Throws a CliFailure UsageWrong. As in kubectl, flags may precede the command. */
 export function parseCommandLine(args: readonly string[]): Invocation {
   try {
     return parseInvocation(args);
@@ -55,7 +55,7 @@ function parseInvocation(args: readonly string[]): Invocation {
 function parseValues(args: readonly string[]): { readonly values: Values; readonly positionals: readonly string[] } {
   const syntax = { allowPositionals: true, allowNegative: true } as const;
   const { values, positionals } = tokenizeFlags(FLAGS, args.flatMap(splitShort), syntax);
-  // Node takes --no-headers for the refusal of a flag --headers, although it was told of a flag of the whole name.
+  // Node parses --no-headers as the negation of --headers, even though it is declared under its full name.
   const { headers, ...others } = values;
   return { values: headers === false ? { ...others, "no-headers": true } : others, positionals };
 }
@@ -103,7 +103,7 @@ function assertCount(command: CommandName, names: readonly string[]): void {
   }
   if (names.length > wanted.max) {
     const surplus = names.slice(wanted.max).join(" ");
-    throw usageWrong(`${command} takes ${wanted.max === 0 ? "no argument" : takes}, and not also: ${surplus}`);
+    throw usageWrong(`${command} takes ${wanted.max === 0 ? "no argument" : takes}; unexpected: ${surplus}`);
   }
 }
 
@@ -151,7 +151,7 @@ function findNearest<Name extends string>(word: string, names: readonly Name[]):
   return best !== undefined && best.distance * 5 <= best.name.length * 2 ? best.name : undefined;
 }
 
-/** Letters to change, add or take away (Levenshtein). */
+/** Levenshtein distance. */
 function measureDistance(one: string, other: string): number {
   const first = Array.from({ length: other.length + 1 }, (_, index) => index);
   const last = Array.from(one).reduce((before, letter, row) => {

@@ -1,10 +1,10 @@
-/** Command lines that are offered to the user, as a shell takes them. */
+/** Formats suggested command lines, quoted for a shell. */
 import { type Invocation } from "./command-line.ts";
 import { DURATION_VALUE, type FlagName, FLAGS } from "./command-table.ts";
 
 type FlagValues = Readonly<Partial<Record<FlagName, string | true>>>;
 
-/** These flags say which cluster is meant. */
+/** Flags that select the cluster. */
 const CLUSTER_FLAGS: readonly FlagName[] = ["kubeconfig", "context", "system-namespace"];
 
 const quote = (word: string): string => (/^[-\w.,:=@/]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
@@ -25,7 +25,7 @@ export function writeRepetition({ command, names, texts, numbers, switches }: In
   return writeWords([command, ...names, ...words]);
 }
 
-/** Another command for the cluster that the user's command was meant for. */
+/** Formats another command that targets the same cluster as the user's. */
 export function writeRelatedCommand({ texts }: Invocation, words: readonly string[]): string {
   const flags = [...texts].flatMap(([name, value]) => (CLUSTER_FLAGS.includes(name) ? [`--${name}`, value] : []));
   return writeWords([...words, ...flags]);

@@ -9,7 +9,7 @@ const suggest = (line: string): readonly string[] => {
   return plan.tag === "words" ? plan.candidates.map(({ word }) => word) : [plan.tag];
 };
 
-describe("what could come next", () => {
+describe("completion candidates", () => {
   test.each([
     { line: "sw", next: ["switchover"] },
     { line: "-n shop st", next: ["status"] },
@@ -41,7 +41,7 @@ describe("what could come next", () => {
     { line: "maintenance no", what: "node", prefix: "no", flags: {} },
     { line: "protect web --nodes node-a,no", what: "node", prefix: "node-a,no", flags: {} },
     { line: "status --context=east -n ", what: "namespace", prefix: "", flags: { context: "east" } },
-  ])("the cluster knows: $line", ({ line, what, prefix, flags }) => {
+  ])("names come from the cluster: $line", ({ line, what, prefix, flags }) => {
     expect(planCompletion(words(line))).toEqual({ tag: "ask", what, prefix, flags });
   });
 
@@ -49,15 +49,15 @@ describe("what could come next", () => {
     { line: "faults -A c", given: [] },
     { line: "faults clear w", given: ["clear"] },
     { line: "faults clear -n shop web node-a/", given: ["clear", "web"] },
-  ])("faults are asked for by what stands before: $line", ({ line, given }) => {
+  ])("fault completion depends on the preceding arguments: $line", ({ line, given }) => {
     expect(planCompletion(words(line))).toMatchObject({ tag: "ask", what: "fault", given });
   });
 
-  test("a list is completed after its last comma, without what it has", () => {
+  test("a list is completed after its last comma, without duplicates", () => {
     expect(completeNames(["node-a", "node-b", "other"], "node-a,no")).toEqual([{ word: "node-a,node-b" }]);
   });
 
-  test("the last line says what a shell should do besides", () => {
+  test("the last line is the shell directive", () => {
     expect(writeCandidates([{ word: "a", says: "b" }, { word: "c" }])).toEqual(["a\tb", "c", ":4"]);
     expect(writeCandidates("files")).toEqual([":0"]);
   });

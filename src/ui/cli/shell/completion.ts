@@ -1,9 +1,9 @@
 /**
- * What could come next on a command line, for shells.
+ * Shell completion.
  *
- * The protocol is Cobra's, which kubectl speaks with its plugins (it starts kubectl_complete-twinrun with the words after
- * `kubectl twinrun`): one candidate a line, a tab and a description after it, and a last line `:N` that says what the shell should
- * do besides.
+ * Uses Cobra's protocol, as kubectl does with plugins (it runs kubectl_complete-twinrun with the words after `kubectl
+ * twinrun`): one candidate per line, followed by a tab and a description, and a last line `:N` with the shell
+ * directive.
  */
 import {
   COMMAND_NAMES,
@@ -22,7 +22,7 @@ import { describeFlag } from "./help.ts";
 
 export type Suggestion = { readonly word: string; readonly says?: string };
 
-/** Candidates that are known, or what has to be asked for them. */
+/** Static candidates, or the lookup that yields them. */
 export type CompletionPlan =
   | { readonly tag: "words"; readonly candidates: readonly Suggestion[] }
   | {
@@ -30,17 +30,17 @@ export type CompletionPlan =
       readonly what: Exclude<Completes, "file">;
       readonly prefix: string;
       readonly flags: GivenFlags;
-      /** The arguments before the one that is typed, where its meaning hangs on them. */
+      /** The preceding arguments, if the current one depends on them. */
       readonly given?: readonly string[];
     }
   | { readonly tag: "files" };
 
-/** Where to ask, as far as the command line says so. */
+/** The cluster and namespace selected on the command line. */
 export type GivenFlags = Readonly<Partial<Record<"namespace" | "context" | "kubeconfig", string>>>;
 
 /** The last word is the one that is being typed; it may be empty. */
 export function planCompletion(words: readonly string[]): CompletionPlan {
-  // Bash takes `--flag=value` apart at the sign.
+  // Bash splits `--flag=value` at the equals sign.
   const typed = words.filter((word) => word !== "=");
   const current = typed.at(-1) ?? "";
   const before = typed.slice(0, -1);
@@ -60,7 +60,7 @@ type Situation = { readonly flags: GivenFlags; readonly before: readonly string[
 
 const isFlagName = (name: string): name is FlagName => (FLAG_NAMES as readonly string[]).includes(name);
 const takesValue = (name: string): boolean => isFlagName(name) && FLAGS[name].value !== undefined;
-/** The name of the flag that a word is; empty when it is none. */
+/** Returns the flag's name, or "" if the word is not a flag. */
 const findFlag = (word = ""): string => /^--([a-z-]+)$/.exec(word)?.[1] ?? findShort(word) ?? "";
 const findShort = (word: string): FlagName | undefined =>
   FLAG_NAMES.find((name) => word === `-${FLAGS[name].short ?? ""}`);
@@ -110,7 +110,7 @@ function planArgument(before: readonly string[], current: string, flags: GivenFl
   return plan.tag === "ask" && plan.what === "fault" ? { ...plan, given } : plan;
 }
 
-/** The values that the argument after so many others may have; undefined if these are not known beforehand. */
+/** Returns the fixed choices for the argument at this position, if it has any. */
 function findWords(command: CommandName, givenCount: number): readonly string[] | undefined {
   const { max, first, then } = COMMANDS[command].arguments;
   return (givenCount === 0 ? first : undefined) ?? (givenCount === max - 1 ? then : undefined);
@@ -161,7 +161,7 @@ export function writeCandidates(candidates: readonly Suggestion[] | "files"): re
   return [...candidates.map(({ word, says }) => (says === undefined ? word : `${word}\t${says}`)), ":4"];
 }
 
-/** The word that asks for candidates instead of doing anything. */
+/** The hidden subcommand that prints candidates. */
 export const COMPLETE_WORD = "__complete";
 
 const SCRIPTS: Readonly<Record<Shell, string>> = {

@@ -3,7 +3,7 @@ import { type Session } from "./session.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
 import { type Question } from "../../../lib/confirmation.ts";
 
-/** Comes back when it is confirmed; throws Refused otherwise. */
+/** Throws Refused unless the user confirms. */
 export async function confirm({ invocation, terminal, signal }: Session, question: Question): Promise<void> {
   const { explains, asks, word } = question;
   for (const line of explains) {
@@ -15,10 +15,10 @@ export async function confirm({ invocation, terminal, signal }: Session, questio
   if (!terminal.canAsk) {
     throw new CliFailure(
       "Refused",
-      "nothing was done: this has to be confirmed, and standard input is no terminal; give --yes",
+      "nothing was done: confirmation is required, but standard input is not a terminal; pass --yes",
     );
   }
-  const answer = await terminal.ask(word === undefined ? `${asks} [y/N]` : `${asks} Type ${word} to go on:`, signal);
+  const answer = await terminal.ask(word === undefined ? `${asks} [y/N]` : `${asks} Type ${word} to continue:`, signal);
   const isYes = word === undefined ? /^y(es)?$/i.test(answer ?? "") : answer === word;
   if (!isYes) {
     throw new CliFailure("Refused", "nothing was done");

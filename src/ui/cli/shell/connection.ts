@@ -1,4 +1,4 @@
-/** The cluster that the flags and the environment name, found as kubectl finds it. */
+/** Cluster selection from flags and environment, by kubectl's rules. */
 import { homedir } from "node:os";
 import { delimiter, join } from "node:path";
 import { type AccessSource, openKubeconfigs } from "../../../platform/kube/access.ts";
@@ -29,7 +29,7 @@ export type Contexts = {
   readonly current: string | undefined;
 };
 
-/** Every context by its name. Nobody signs in before the first request. Throws AccessUnusable, or UsageWrong. */
+/** Every context by its name. Authentication is deferred until the first request. Throws AccessUnusable, or UsageWrong. */
 export async function openContexts(
   { kubeconfig, context }: ClusterChoice,
   environment: NodeJS.ProcessEnv,
@@ -38,7 +38,7 @@ export async function openContexts(
   const configs = await readKubeconfigs(paths);
   const names = listContextNames(configs);
   if (context !== undefined && !names.includes(context)) {
-    throw usageWrong(`there is no context ${context}; there are ${names.join(", ")}`);
+    throw usageWrong(`there is no context ${context}; available: ${names.join(", ")}`);
   }
   const own = configs.map(({ currentContext }) => currentContext).find((name) => name !== undefined);
   return {

@@ -12,7 +12,7 @@ type FollowedVms = Pick<Followed<ShownVm>, "scope" | "onFirst"> & {
   readonly onChange: (change: { readonly key: string; readonly after: ShownVm | undefined }) => void;
 };
 
-/** Ends only with ^C. */
+/** Runs until ^C. */
 export async function followVerifiedVms(session: Session, { scope, onFirst, onChange }: FollowedVms): Promise<void> {
   const kind = kinds.protectedVm;
   const vms = new Map<string, ShownVm>();

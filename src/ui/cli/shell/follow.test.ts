@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { parseCommandLine } from "./command-line.ts";
 import { isToWait, readTimeLimitMs } from "./follow.ts";
 
-/** Scripts rely on these defaults: a command that waited by itself has to go on waiting, and the others must return at once. */
+/** Scripts rely on these defaults, so they must not change between releases. */
 test.each([
   { line: "protect web --nodes a,b", waits: false, minutes: 30 },
   { line: "import web.ova", waits: false, minutes: 30 },

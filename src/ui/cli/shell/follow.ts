@@ -1,4 +1,4 @@
-/** Follows objects of the API server until something is true of one, or for as long as somebody watches. */
+/** Watch and wait helpers for API objects. */
 import { type ListScope } from "../../../platform/kube/cluster.ts";
 import { hasKubeCode } from "../../../platform/kube/kube-failure.ts";
 import { type KubeObject, type ResourceKind } from "../../../platform/kube/kube-object.ts";
@@ -17,16 +17,16 @@ import { maskVm } from "../../../cluster/core/objects/operator-outage.ts";
 export type Followed<T extends KubeObject> = {
   readonly kind: ResourceKind;
   readonly scope: ListScope;
-  /** Is called once, with all objects that exist. */
+  /** Called once, with all objects that exist. */
   readonly onFirst: (objects: readonly T[]) => void;
   readonly onChange: (change: Change<T>) => void;
 };
 
-/** Ends only with ^C. An API server that is away for a while is waited for. */
+/** Runs until ^C, and retries during API server outages. */
 export async function followObjects<T extends KubeObject>(session: Session, followed: Followed<T>): Promise<void> {
   const { cluster, signal, call } = session;
   const { kind, scope } = followed;
-  // A mistake is told at once, instead of being tried again for ever.
+  // Fail fast on a bad request instead of retrying forever.
   await cluster.list(kind, scope, call);
   const reflector = new Reflector<T>({ cluster, kind, scope });
   reflector.start();
@@ -51,7 +51,7 @@ export function untilAborted(signal: AbortSignal): Promise<void> {
   });
 }
 
-/** Whether the command waits for the operator, as the command line or else the command table says. */
+/** Applies --wait and --no-wait, or else the command's default. */
 export const isToWait = ({ invocation: { command, switches, refused } }: Pick<Session, "invocation">): boolean =>
   switches.has("wait") || (COMMANDS[command].waits?.isDefault === true && !refused.has("wait"));
 
@@ -61,15 +61,15 @@ export const readTimeLimitMs = ({ invocation: { command, numbers } }: Pick<Sessi
 export type Wait = {
   readonly namespace: string;
   readonly name: string;
-  /** What goes on after the time limit, and how to take it back. */
+  /** Appended to the timeout error: what continues, and how to cancel it. */
   readonly stays: string;
   readonly decide: (vm: ShownVm | undefined) => Promise<WaitStep> | WaitStep;
 };
 
-/** `decide` is asked at every change and once in this time, for what it reads besides. */
+/** `decide` runs on every change and also at this interval, because it may read other objects. */
 const LOOK_EVERY_MS = 1_000;
 
-/** Says what happens until it is done, for as long as --timeout allows; returns the last words. Throws Refused or TimedOut. */
+/** Shows progress until done or --timeout, and returns the final message. Throws Refused or TimedOut. */
 export async function waitForVm(session: Session, wait: Wait): Promise<string> {
   const { cluster, terminal, signal } = session;
   const { namespace, name } = wait;
@@ -84,7 +84,7 @@ export async function waitForVm(session: Session, wait: Wait): Promise<string> {
       signal.throwIfAborted();
       const step: WaitStep = reflector.isSynced
         ? await decideVerified(session, wait, reflector.get(`${namespace}/${name}`))
-        : { tag: "waiting", says: "the API server does not answer" };
+        : { tag: "waiting", says: "the API server is not responding" };
       if (isDone(step, { stays: wait.stays, timeoutMs, untilMs })) {
         return step.says;
       }
@@ -105,10 +105,7 @@ async function decideVerified(session: Session, { decide }: Wait, vm: ShownVm | 
 
 type Look = Pick<Wait, "stays"> & { readonly look: () => Promise<WaitStep> };
 
-/**
- * Waits for something that depends on many objects: `look` is called once a second. It goes on while the API server does not
- * answer.
- */
+/** Waits for a condition that spans several objects: calls `look` once a second, also during API server outages. */
 export async function waitUntil(session: Session, { stays, look }: Look): Promise<string> {
   const { terminal, signal } = session;
   const timeoutMs = readTimeLimitMs(session);
@@ -117,7 +114,7 @@ export async function waitUntil(session: Session, { stays, look }: Look): Promis
     signal.throwIfAborted();
     const step = await look().catch((error: unknown): WaitStep => {
       if (hasKubeCode(error, "Unreachable", "TimedOut")) {
-        return { tag: "waiting", says: "the API server does not answer" };
+        return { tag: "waiting", says: "the API server is not responding" };
       }
       throw error;
     });
@@ -131,7 +128,7 @@ export async function waitUntil(session: Session, { stays, look }: Look): Promis
 
 type Limit = Pick<Wait, "stays"> & { readonly timeoutMs: number; readonly untilMs: number };
 
-/** Throws Refused, or TimedOut when the time for what is not done is up. */
+/** Throws Refused, or TimedOut if still waiting at the deadline. */
 function isDone(step: WaitStep, { timeoutMs, stays, untilMs }: Limit): boolean {
   if (step.tag === "refused") {
     throw new CliFailure("Refused", step.says);

@@ -1,4 +1,4 @@
-/** Connections to the screen or the serial line of a guest, made again for as long as that makes sense. */
+/** Connections to a guest's VNC or serial console, with retries. */
 import { randomUUID } from "node:crypto";
 import { type WebSocket } from "ws";
 import { STREAM_API_VERSION, STREAM_PROTOCOL, type StreamKind } from "../../../api/guest-streams.ts";
@@ -8,7 +8,7 @@ import { sleep } from "../../../platform/telemetry/sleep.ts";
 import { kinds, readNamespace, type Session } from "./session.ts";
 import { CliFailure } from "../../../lib/cli-failure.ts";
 
-/** What the connections of one command have in common. */
+/** Parameters shared by all connections of one command. */
 export type GuestWindow = {
   readonly kind: StreamKind;
   readonly namespace: string;
@@ -19,15 +19,16 @@ export type GuestWindow = {
 
 export type ConnectionEnd = { readonly code: number; readonly says: string };
 
-/** At first the guest may be changing sides at this very moment; later its node may have to boot. */
+/** The first attempt may coincide with a failover; a reconnect may have to wait for a node to boot. */
 export const PATIENCE_MS = { first: 15_000, again: 300_000 } as const;
 const PAUSE_MIN_MS = 500;
 const PAUSE_MAX_MS = 10_000;
+const CONSOLE_NAMES = { screen: "VNC console", serial: "serial console" } as const;
 
 type ConnectOptions = {
   readonly patienceMs: number;
   readonly signal: AbortSignal;
-  /** Only where the user has just asked for it, and not when a connection is made again. */
+  /** Set only for the user's first connection, never for a reconnect. */
   readonly takesOver?: boolean;
 };
 
@@ -36,7 +37,7 @@ export async function openWindow(session: Session, kind: StreamKind): Promise<Gu
   return { kind, namespace: await readNamespace(session), name, id: randomUUID() };
 }
 
-/** Resolves with an open WebSocket that is paused. Tries again while what stands in the way may pass. */
+/** Resolves with an open, paused WebSocket. Retries transient errors. */
 export async function connectGuest(
   session: Session,
   { kind, namespace, name, id }: GuestWindow,
@@ -57,7 +58,7 @@ export async function connectGuest(
       if (!mayPass || performance.now() + pauseMs >= untilMs) {
         throw explain(error, { kind, name });
       }
-      terminal.showProgress(`waiting for the ${kind} of ${name}: ${saysOf(error)}`);
+      terminal.showProgress(`waiting for the ${CONSOLE_NAMES[kind]} of ${name}: ${saysOf(error)}`);
     }
     await sleep(pauseMs, signal);
     signal.throwIfAborted();
@@ -71,7 +72,9 @@ function explain(error: unknown, { kind, name }: Pick<GuestWindow, "kind" | "nam
     return new CliFailure("Refused", `${saysOf(error)}; --take-over takes it over`, { cause: error });
   }
   if (hasKubeCode(error, "ServerTrouble")) {
-    return new CliFailure("Failed", `the ${kind} of ${name} cannot be opened: ${saysOf(error)}`, { cause: error });
+    return new CliFailure("Failed", `the ${CONSOLE_NAMES[kind]} of ${name} cannot be opened: ${saysOf(error)}`, {
+      cause: error,
+    });
   }
   if (!hasKubeCode(error, "NotFound")) {
     return error;
@@ -81,7 +84,7 @@ function explain(error: unknown, { kind, name }: Pick<GuestWindow, "kind" | "nam
     "Failed",
     says.includes("ProtectedVM")
       ? `${says}; \`kubectl twinrun status -A\` shows all, -n names another namespace`
-      : `this cluster does not offer the ${kind} of protected guests: install Twinrun's chart with screens.enabled=true`,
+      : `this cluster does not offer the ${CONSOLE_NAMES[kind]} of protected VMs: install Twinrun's chart with screens.enabled=true`,
     { cause: error },
   );
 }

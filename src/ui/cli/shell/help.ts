@@ -1,4 +1,4 @@
-/** Help texts, made of the table of commands. */
+/** Help texts, generated from the command table. */
 import { EXIT_STATUSES } from "./cli-failure.ts";
 import { COMMAND_NAMES, COMMANDS, COMMON_FLAGS, type CommandName, type FlagName, FLAGS } from "./command-table.ts";
 import { writeAge } from "../../../lib/age.ts";
@@ -6,21 +6,21 @@ import { formatDefinitions, formatFlagTerm, wrapWords } from "../../../lib/usage
 
 const DURATION_FORM = "DURATION: 500ms, 30s, 1m30s, 2h or 7d, for example; a number without a unit is seconds";
 
-/** What `kubectl twinrun` without a command says. */
+/** Formats the top-level help. */
 export function writeHelp(): readonly string[] {
   const examples = (["status", "doctor", "protect", "switchover", "support-bundle"] as const).flatMap((name) => {
     const [example] = COMMANDS[name].examples;
     return example === undefined ? [] : [example];
   });
   return [
-    "Keeps virtual machines of KubeVirt running when the server under them dies.",
+    "Keeps KubeVirt VMs running when their server fails.",
     "",
     "usage: kubectl twinrun COMMAND [ARGUMENT...] [FLAG...]",
     "",
     "commands:",
     ...formatDefinitions(COMMAND_NAMES.map((name) => [name, COMMANDS[name].says])),
     "",
-    "flags of every command:",
+    "global flags:",
     ...formatDefinitions(COMMON_FLAGS.map((name) => [formatFlagTerm(name, FLAGS[name]), FLAGS[name].help])),
     "",
     DURATION_FORM,
@@ -30,15 +30,14 @@ export function writeHelp(): readonly string[] {
     "",
     "exit status:",
     ...formatDefinitions([
-      ["0", "all is well"],
+      ["0", "success"],
       ...Object.values(EXIT_STATUSES).map(({ status, means }) => [`${status}`, means] as const),
     ]),
     "",
-    "`kubectl twinrun COMMAND --help` says more.",
+    "Use `kubectl twinrun COMMAND --help` for more information.",
   ];
 }
 
-/** What a command does, takes and is used for. */
 export function writeCommandHelp(name: CommandName): readonly string[] {
   const { alias, says, takes, details, flags, examples } = COMMANDS[name];
   const section = (title: string, lines: readonly string[]): readonly string[] =>
@@ -54,7 +53,7 @@ export function writeCommandHelp(name: CommandName): readonly string[] {
       formatDefinitions(flags.map((flag) => [formatFlagTerm(flag, FLAGS[flag]), describeFlag(name, flag)])),
     ),
     ...section(
-      "flags of every command:",
+      "global flags:",
       formatDefinitions(COMMON_FLAGS.map((flag) => [formatFlagTerm(flag, FLAGS[flag]), FLAGS[flag].help])),
     ),
     "",
@@ -63,7 +62,7 @@ export function writeCommandHelp(name: CommandName): readonly string[] {
   ];
 }
 
-/** What a flag means to this command: its formats, and what it does if it is left out. */
+/** Returns a flag's help with this command's formats and defaults. */
 export function describeFlag(name: CommandName, flag: FlagName): string {
   const { outputs, waits } = COMMANDS[name];
   if (flag === "output" && outputs !== undefined) {

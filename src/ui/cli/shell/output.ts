@@ -1,4 +1,4 @@
-/** What `-o json` and `-o yaml` print of objects. */
+/** Object encoding for `-o json` and `-o yaml`. */
 import { type Json } from "../../../lib/json-merge.ts";
 import { type KubeObject } from "../../../platform/kube/kube-object.ts";
 

@@ -1,4 +1,4 @@
-/** What every command gets: the parsed command line, the cluster, the terminal, and functions to read from the cluster. */
+/** Command session: the parsed command line, the cluster, the terminal, and helpers to read from the cluster. */
 import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";
 import { ask, findObject, kinds, listObjects } from "../../../platform/kube/cluster-reading.ts";
 import { type CallOptions, type Cluster } from "../../../platform/kube/cluster.ts";
@@ -37,7 +37,7 @@ export async function readScope(session: Session): Promise<string | undefined> {
   }
   if (texts.has("namespace") || names.length > 0) {
     throw usageWrong(
-      `--all-namespaces does not go with ${names.length > 0 ? "names" : "--namespace"}: leave out one of them`,
+      `--all-namespaces cannot be combined with ${names.length > 0 ? "names" : "--namespace"}: omit one of them`,
     );
   }
   return undefined;

@@ -1,5 +1,5 @@
 /**
- * Where a command speaks: results on standard output, all else (questions, progress, warnings) on standard error, so that a pipe
+ * Terminal I/O: results go to standard output, everything else (prompts, progress, warnings) to standard error, so that a pipe
  * gets only results.
  *
  * On a terminal progress is one line that is overwritten; elsewhere each change is a line of its own.
@@ -17,11 +17,11 @@ export type Terminal = {
   /** Writes the content unchanged, for a file that is piped on. */
   write(content: string | Buffer): Promise<void>;
   say(line: string): void;
-  /** Shows what goes on now. The same text again changes nothing. */
+  /** Shows a progress line. Repeating the same text has no effect. */
   showProgress(line: string): void;
-  /** Gives every key at once as it is pressed, ^C too, without showing it. Returns the way back to lines. */
+  /** Enters raw mode and passes on every key, including ^C. Returns a function that restores line mode. */
   takeKeys(take: (keys: Buffer) => void): () => void;
-  /** The answer without blanks around it; undefined when input has ended. */
+  /** Resolves with the trimmed response, or undefined at the end of input. */
   ask(question: string, signal: AbortSignal): Promise<string | undefined>;
 };
 
