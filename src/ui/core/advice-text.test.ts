@@ -40,7 +40,7 @@ const codeOf = (advice: Advice): string => (advice.tag === "step" ? advice.step.
 const slowed = (layer: Layer, count: number, difference: Partial<UsageDay> = {}): UsageDay[] =>
   days(14, difference).map((day, index) => (index >= 14 - count ? { ...day, slowdowns: [{ layer, count: 1 }] } : day));
 
-test("before 14 days it says how many are missing, however plain the case is", () => {
+test("with fewer than 14 days of data it reports how many are missing, however clear the case", () => {
   expect(advise([]).says).toEqual(textWith("14", "web", "0"));
   const overloaded = { slowdowns: [{ layer: "GuestLoad" as const, count: 9 }] };
   const today = buildUsageDays(nowMs + 86_400_000, 1, overloaded);
@@ -48,7 +48,7 @@ test("before 14 days it says how many are missing, however plain the case is", (
   expect(advise(days(30, { minutesCount: 60 }))).toMatchObject({ missingDaysCount: 14 });
 });
 
-test.each([{ vcpusCount: 3 }, { limitCores: 3 }])("after a step to %j the days are counted anew", (size) => {
+test.each([{ vcpusCount: 3 }, { limitCores: 3 }])("after a step to %j the days are counted again", (size) => {
   const usage = [...days(4, size), ...days(30, { slowdowns: [{ layer: "GuestLoad", count: 9 }] }).slice(4)];
   expect(advise(usage).says).toEqual(textWith("web", "4", "10"));
 });
@@ -86,14 +86,14 @@ test("no other node for a starved engine, which may be the standby's and is need
   expect(codeOf(advise(slowed("Engine", 9)))).toBe("fits");
 });
 
-test("HighAvailability only if held output misses the objective on every day", () => {
+test("HighAvailability only if held output misses the SLO on every day", () => {
   const usage = days(14, { heldOverObjectiveMinutes: 12 });
   expect(JSON.stringify(advise(usage))).toEqual(textWith("HighAvailability"));
   expect(codeOf(advise([...days(1), ...usage.slice(1)]))).toBe("fits");
   expect(codeOf(advise(usage, { spec: { mode: "HighAvailability" } }))).toBe("fits");
 });
 
-test("kept connections where round trips wait for checkpoints, before protection is given up", () => {
+test("persistent connections are advised before a weaker mode if round trips wait for checkpoints", () => {
   const reconnecting = { probe: { https: {}, reconnect: true }, trips: 3 };
   const advice = advise(days(14, { heldOverObjectiveMinutes: 12 }), reconnecting);
   expect(advice).toMatchObject({ step: { code: "KeptConnections" }, later: [{ code: "HighAvailability" }] });

@@ -23,20 +23,20 @@ export function adviseVm(vm: ShownVm, nowMs: number): Advice {
   );
 }
 
-/** The history begins with the latest turn. */
+/** The history is sorted newest first. */
 function findMoveTime({ history = [], primary }: NonNullable<ShownVm["status"]>): number | undefined {
   const elsewhere = history.findIndex((turn) => turn.primary !== undefined && turn.primary !== primary?.node);
   const arrival = elsewhere < 0 ? undefined : history[Math.max(0, elsewhere - 1)];
   return arrival && Date.parse(arrival.at);
 }
 
-/** What stands below the sentence of the advice, but for the command. */
+/** Lists the details below the advice's summary, except the command. */
 export function listAdviceFields(advice: Advice): readonly DescribedField[] {
   if (advice.tag !== "step") {
     return [];
   }
   const { step, later } = advice;
-  const afterwards = `Take this step alone, and ask again. It may settle these as well: ${later.map(({ says }) => says).join(" ")}`;
+  const afterwards = `Apply only this step, then check again. It may also resolve these: ${later.map(({ says }) => says).join(" ")}`;
   return [
     ["Why", step.evidence],
     ["Cost to protection", step.cost],

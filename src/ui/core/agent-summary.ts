@@ -1,4 +1,4 @@
-/** Whether the agent of a node works: as its pod says, and when it last reported of a guest. */
+/** Agent health of a node, from the agent's pod and its latest report. */
 import { isTrue } from "../../api/conditions.ts";
 import { writeAge } from "../../lib/age.ts";
 import { type Node } from "../../cluster/core/objects/object-views.ts";
@@ -28,10 +28,10 @@ export function summarizeAgent(node: Node, { pods, pairs, nowMs }: AgentSight): 
 function judgeAgent({ metadata, status }: Node, pods: AgentSight["pods"]): AgentSummary {
   // The pods of a node that is gone keep their last status for a while.
   if (!isTrue(status?.conditions, "Ready")) {
-    return { isWrong: false, sentence: "Whether its agent runs is not known while the node is not ready." };
+    return { isWrong: false, sentence: "The agent's state is unknown while the node is not ready." };
   }
   if (pods === undefined) {
-    return { isWrong: false, sentence: "Whether its agent is ready cannot be seen from here." };
+    return { isWrong: false, sentence: "The agent's state cannot be read." };
   }
   const own = pods.filter((pod) => componentOf(pod) === "agent" && pod.spec?.nodeName === metadata.name);
   if (own.some((pod) => pod.metadata.deletionTimestamp === undefined && isTrue(pod.status?.conditions, "Ready"))) {
@@ -41,7 +41,7 @@ function judgeAgent({ metadata, status }: Node, pods: AgentSight["pods"]): Agent
   return own.length === 0
     ? {
         isWrong: metadata.labels?.["kubevirt.io/schedulable"] === "true",
-        sentence: "It has no agent, so it takes no guest.",
+        sentence: "It has no agent, so it cannot host protected VMs.",
       }
     : { isWrong: true, sentence: "Its agent is not ready." };
 }

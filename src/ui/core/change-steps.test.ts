@@ -13,7 +13,7 @@ const withAnnotations = (annotations: Readonly<Record<string, string>>) => ({
 const vm = buildShownVm({ annotations: { team: "shop", "twinrun.dev/failover-from": "node-a" } });
 const task = beginChangeTask(vm, { memory: "8Gi" });
 
-test("the VirtualMachine keeps the task; what somebody else writes there is none", () => {
+test("the task is stored on the VirtualMachine, and foreign content is ignored", () => {
   expect(findChangeTask(mergeJson(machine, encodeChangeTask(task)) as typeof machine)).toEqual(task);
   expect(
     ["", "{", "[]", '{"fields":{}}'].map((text) => findChangeTask(withAnnotations({ "twinrun.dev/change": text }))),

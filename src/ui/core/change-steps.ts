@@ -1,5 +1,5 @@
 /**
- * The steps by which a protected VirtualMachine gets other hardware:
+ * Stages of a hardware change of a protected VirtualMachine:
  *
  *   begun --the ProtectedVM is deleted--> ending --it is gone--> unprotected --the spec is patched--> changed
  *   --a new ProtectedVM may restart it--> restarting --it runs--> protecting --its standby is in sync--> done
@@ -26,7 +26,7 @@ export function beginChangeTask({ metadata, spec = {} }: ShownVm, fields: Hardwa
   };
 }
 
-/** The patch of the VirtualMachine that keeps the task there, or removes it. */
+/** Builds the patch that stores the task on the VirtualMachine, or removes it. */
 export const encodeChangeTask = (task: ChangeTask | undefined): { readonly metadata: Json } => ({
   metadata: {
     labels: { [CHANGING_LABEL]: task === undefined ? null : "true" },
@@ -54,8 +54,8 @@ function findLateStage(vm: ShownVm): ChangeStage {
 }
 
 /**
- * The protection as it was, of this machine and no other, whatever the annotation says. A guest that came from a recovery point is a
- * VirtualMachine by now, and must not be made from the point once more.
+ * Recreates the ProtectedVM, always for this VirtualMachine regardless of the annotation's content. A recovered guest
+ * is a VirtualMachine by now, and must not be restored from its recovery point again.
  */
 export function encodeProtectionAgain({ protection }: ChangeTask, { metadata }: ObjectHead): NewProtectedVm {
   const { name, labels, annotations, spec } = protection;

@@ -1,4 +1,4 @@
-/** What a person has to know about a SplitSitePair or a DRPolicy, in one word and one sentence: the worst of its conditions. */
+/** Status summary of a SplitSitePair or DRPolicy: its worst condition, as a label and a sentence. */
 import { type DrPolicyConditionType, type SplitSitePairConditionType } from "../../api/conditions.ts";
 import { type Tone, TONES, toSentence } from "./protection-summary.ts";
 import {
@@ -16,15 +16,15 @@ type Rule<Type> = readonly [type: Type, bad: "True" | "False", tone: Tone, word:
 const SITE_RULES: readonly Rule<SplitSitePairConditionType>[] = [
   ["Stalled", "True", "needsYou", "The sites overlap"],
   ["Ready", "False", "needsYou", "A site has no node"],
-  ["QuorumReachable", "False", "needsYou", "No failover now"],
+  ["QuorumReachable", "False", "needsYou", "Failover blocked"],
   ["RoundTripWithinBound", "False", "needsYou", "Too far apart"],
   ["LinksHealthy", "False", "needsYou", "A link is down"],
 ];
 
 const POLICY_RULES: readonly Rule<DrPolicyConditionType>[] = [
   ["Stalled", "True", "needsYou", "Cannot be used"],
-  ["TargetReachable", "False", "needsYou", "The vault is not reached"],
-  ["StorageSufficient", "False", "needsYou", "The vault runs out of room"],
+  ["TargetReachable", "False", "needsYou", "The vault is unreachable"],
+  ["StorageSufficient", "False", "needsYou", "The vault is low on space"],
   ["RecoveryTested", "False", "needsYou", "A test has not passed"],
   ["CertificateExpiring", "True", "needsYou", "The certificate expires soon"],
   ["RecoveryPointsFresh", "False", "mending", "Points are late"],
@@ -35,14 +35,14 @@ function findWorst(
   rules: readonly Rule<string>[],
 ): ConditionSummary | undefined {
   if (conditions === undefined) {
-    return { tone: "mending", word: "Not looked at yet", sentence: "The operator has not seen it yet." };
+    return { tone: "mending", word: "Pending", sentence: "The operator has not seen it yet." };
   }
   const ready = conditions.find(({ type }) => type === "Ready");
   if (ready?.status === "Unknown") {
     return {
       tone: "unknown",
       word: "Unknown",
-      sentence: `${toSentence(ready.message ?? "")} The figures below may be out of date.`,
+      sentence: `${toSentence(ready.message ?? "")} The metrics below may be out of date.`,
     };
   }
   return rules.flatMap(([type, bad, tone, word]) =>
@@ -55,16 +55,16 @@ function findWorst(
 export function summarizeSites({ status }: ShownSites): ConditionSummary {
   const sentence =
     (status?.guestsCount ?? 0) === 0
-      ? "Each site has a node for a guest. No guest is placed on them yet."
-      : "If either site is lost now, the protected guests go on in the other one.";
+      ? "Each site has a node for a VM. No VM is placed on them yet."
+      : "If either site is lost now, the protected VMs continue at the other one.";
   return findWorst(status?.conditions, SITE_RULES) ?? { tone: "good", word: "Ready", sentence };
 }
 
 export function summarizePolicy({ status }: ShownPolicy): ConditionSummary {
   const well: ConditionSummary =
     (status?.guests?.count ?? 0) === 0
-      ? { tone: "off", word: "Not used", sentence: "No guest sends recovery points by it." }
-      : { tone: "good", word: "Up to date", sentence: "Every guest has a point that is new enough." };
+      ? { tone: "off", word: "Not used", sentence: "No VM uses this policy." }
+      : { tone: "good", word: "Up to date", sentence: "Every VM meets its RPO." };
   return findWorst(status?.conditions, POLICY_RULES) ?? well;
 }
 

@@ -1,6 +1,5 @@
 /**
- * What a person can ask of a protected VM: whether it makes sense now, what will happen, and the change of the object that asks for
- * it. The command line and the web console ask with these words.
+ * User actions on a protected VM: preconditions, confirmation prompts and request patches. Shared by the CLI and the console.
  */
 import { FULL_RESYNC_ANNOTATION, DISCARD_DISKS_ANNOTATION } from "../../api/requests.ts";
 import { machineNameOf } from "../../api/recover-from.ts";
@@ -15,7 +14,7 @@ export type Offer =
   | { readonly tag: "refused"; readonly says: string }
   | { readonly tag: "possible"; readonly question: Question; readonly request: Request };
 
-/** The patch that asks for it. It names the uid, so that another object of that name is refused, and no version. */
+/** Builds the request patch. It includes the uid, so it fails on a recreated object, but no resourceVersion. */
 export const encodeRequest = ({ metadata }: ShownVm, request: Request): Json => ({
   metadata: { uid: metadata.uid, annotations: { [annotationOf(request)]: valueOfRequest(request) } },
 });
@@ -25,8 +24,8 @@ export const encodeResync = ({ metadata }: ShownVm, at: string): Json => ({
 });
 
 export const askResync = ({ metadata }: ShownVm): Question => ({
-  explains: ["The guest runs on, without protection until the copy is whole."],
-  asks: `Copy all of ${metadata.name} once more?`,
+  explains: ["The VM keeps running, but is unprotected until the resync is complete."],
+  asks: `Run a full resync of ${metadata.name}?`,
 });
 
 const refuse = (says: string): Offer => ({ tag: "refused", says });
@@ -43,14 +42,14 @@ export function offerSwitchover(vm: ShownVm): Offer {
     return refuse(`${name} has no standby to switch over to`);
   }
   if (findVmCondition(vm, "InSync")?.status !== "True") {
-    return refuseUnsynced(vm, `the standby of ${name} does not have a whole copy yet`);
+    return refuseUnsynced(vm, `the standby of ${name} is not in sync yet`);
   }
   return {
     tag: "possible",
     request: { tag: "switchover", to },
     question: {
       explains: [
-        `${name} goes on there, usually within a second. Open connections stay open.`,
+        `${name} resumes there, usually within a second. Open connections stay open.`,
         ...(from === undefined ? [] : [`${from} is the standby from then on.`]),
       ],
       asks: `Switch ${name} over to ${to}?`,
@@ -62,20 +61,20 @@ export function offerFailover(vm: ShownVm): Offer {
   const { name } = vm.metadata;
   const from = vm.status?.primary?.node;
   if (from === undefined) {
-    return refuse(`nobody knows which node runs ${name}; see: kubectl twinrun describe ${name}`);
+    return refuse(`the primary of ${name} is unknown; see: kubectl twinrun describe ${name}`);
   }
   const standby = vm.status?.standby?.node;
   if (standby === undefined || findVmCondition(vm, "InSync")?.status !== "True") {
     const why = standby === undefined ? "it has no standby" : "its standby is not in sync";
-    return refuseUnsynced(vm, `${name} cannot fail over: ${why}, and killing its primary would only stop the guest`);
+    return refuseUnsynced(vm, `${name} cannot fail over: ${why}, and killing its primary would only stop the VM`);
   }
   return {
     tag: "possible",
     request: { tag: "failover", from },
     question: {
       explains: [
-        `The QEMU of ${name} on ${from} is killed. ${standby} goes on from the last acknowledged checkpoint; clients see a pause.`,
-        "The guest is unprotected until a new copy is whole. (switchover does the same without a fault.)",
+        `The QEMU of ${name} on ${from} is killed. ${standby} resumes from the last acknowledged checkpoint; clients see a pause.`,
+        "The VM is unprotected until a new standby is in sync. (switchover does the same without a fault.)",
       ],
       asks: `Kill the primary of ${name}?`,
       word: name,
@@ -83,14 +82,14 @@ export function offerFailover(vm: ShownVm): Offer {
   };
 }
 
-/** `what` is `all`, or a COMPONENT, NODE or NODE/COMPONENT. Refused where there is nothing that it could mean. */
+/** `what` is `all`, or a COMPONENT, NODE or NODE/COMPONENT. Refused if no fault matches. */
 export function offerClear(vm: ShownVm, what: string): Offer {
   const faults = vm.status?.faults ?? [];
   const meant = faults.filter((fault) => isMeantBy(what, fault));
   const listNames = (records: typeof faults): string =>
     [...new Set(records.map(({ node, component }) => `${node}/${component}`))].join(", ");
   if (meant.length === 0) {
-    const has = faults.length === 0 ? "nothing of it has failed" : `what failed of it is ${listNames(faults)}`;
+    const has = faults.length === 0 ? "nothing has failed" : `its faults are ${listNames(faults)}`;
     return refuse(`${vm.metadata.name} has no ${what === "all" ? "fault" : what} to clear: ${has}`);
   }
   const isOut = meant.some(({ repairedAt }) => repairedAt === undefined);
@@ -99,10 +98,10 @@ export function offerClear(vm: ShownVm, what: string): Offer {
     request: { tag: "clear", what },
     question: {
       explains: [
-        `What failed before of ${listNames(meant)} does not count any more: a new copy of the guest may be made there at once.`,
-        ...(isOut ? ["Some of it does not work yet; see: kubectl twinrun faults"] : []),
+        `Past faults of ${listNames(meant)} no longer count: a new replica may be created there immediately.`,
+        ...(isOut ? ["Some components are still faulty; see: kubectl twinrun faults"] : []),
       ],
-      asks: "Use it again?",
+      asks: "Return to service?",
     },
   };
 }
@@ -119,7 +118,7 @@ const hasOnlyLastCopy = (vm: ShownVm): boolean =>
   isStalledBy(vm, [...WAITS_FOR_CONSENT, ...RESTORING]) ||
   (isStalledBy(vm, MACHINE_GONE) && vm.status?.term !== undefined);
 
-/** What a deletion does to a VM that cannot simply run on unprotected. */
+/** Describes the effect of a deletion on a VM that cannot simply keep running unprotected. */
 function findUnusualEnd(vm: ShownVm): { readonly explains: readonly string[]; readonly result: string } | undefined {
   const { name, namespace = "default" } = vm.metadata;
   if (isStalledBy(vm, RESTORING) && !isDiscarding(vm)) {
@@ -127,14 +126,16 @@ function findUnusualEnd(vm: ShownVm): { readonly explains: readonly string[]; re
     return { explains: [`The restore of ${name} is cancelled; ${result}.`], result };
   }
   if (hasOnlyLastCopy(vm)) {
-    const ends = `The guest of ${name} ENDS, and the volumes that were made for it are deleted. They may be the LAST COPY of its disks.`;
+    const ends = `VM ${name} is TERMINATED, and the volumes that were created for it are deleted. They may be the LAST COPY of its disks.`;
     const waits = `The deletion waits for: kubectl annotate pvm -n ${namespace} ${name} ${DISCARD_DISKS_ANNOTATION}=true`;
-    return { explains: isDiscarding(vm) ? [ends] : [ends, waits], result: "the guest has ended" };
+    return { explains: isDiscarding(vm) ? [ends] : [ends, waits], result: "the VM was terminated" };
   }
   const result = "its VirtualMachine is left Halted, with stale disks";
   return isAdopted(vm) && findVmCondition(vm, "RecoveryPointFresh")?.reason === "Superseded"
     ? {
-        explains: [`${name} runs at another site, so it ends here; ${result}. Its copy on the other node is deleted.`],
+        explains: [
+          `${name} runs at another site, so it is stopped here; ${result}. Its copy on the other node is deleted.`,
+        ],
         result,
       }
     : undefined;
@@ -145,7 +146,7 @@ export function encodeFarewell(vm: ShownVm): Question {
   const { name } = vm.metadata;
   if (vm.spec?.recoverFrom?.use === "Test") {
     return {
-      explains: ["The guest of the test is deleted, with all that was made for it. The recovery point stays."],
+      explains: ["The test VM and all its resources are deleted. The recovery point is kept."],
       asks: `End the test ${name}?`,
     };
   }
@@ -157,8 +158,8 @@ export function encodeFarewell(vm: ShownVm): Question {
     const reference = machineNameOf(vm) ?? name;
     return {
       explains: [
-        `VirtualMachine ${reference} runs on where it is, unprotected, and gets back the settings it had before.`,
-        "Its copy on the other node is deleted, with the volumes that were made for it.",
+        `VirtualMachine ${reference} keeps running where it is, unprotected, and gets its original settings back.`,
+        "Its copy on the other node is deleted, with the volumes that were created for it.",
         "Protecting it again requires a restart of the VM. Until that restart it cannot be live-migrated.",
       ],
       asks: `End the protection of ${name}?`,
@@ -166,11 +167,11 @@ export function encodeFarewell(vm: ShownVm): Question {
   }
   return {
     explains: [
-      `The guest of ${name} exists only under protection: it is shut off, on both nodes.`,
-      "Its VirtualMachineInstances and the volumes that were made for it are deleted, WITH THEIR CONTENT.",
-      "Claims that were there before it stay. Where the guest has written elsewhere since, it moves back to them first.",
+      `VM ${name} exists only under protection: it is shut off, on both nodes.`,
+      "Its VirtualMachineInstances and the volumes that were created for it are deleted, WITH THEIR CONTENT.",
+      "Pre-existing PVCs are kept. If the VM has since written to other volumes, it first moves back to these PVCs.",
     ],
-    asks: "Delete the guest?",
+    asks: "Delete the VM?",
     word: name,
   };
 }
@@ -180,7 +181,7 @@ export function decideFarewell(now: ShownVm | undefined, before: ShownVm): WaitS
   if (now === undefined || now.metadata.uid !== uid) {
     const rest = isAdopted(before)
       ? describeReturned(before)
-      : "the guest is gone, with the volumes that were made for it";
+      : "the VM is gone, with the volumes that were created for it";
     return { tag: "done", says: `${name} is not protected any more; ${findUnusualEnd(before)?.result ?? rest}` };
   }
   return decideDeletionWait(now);
@@ -203,5 +204,5 @@ function decideDeletionWait(now: ShownVm): WaitStep {
   const messages = [findVmCondition(now, "Stalled"), findVmCondition(now, "Reconciling"), findVmCondition(now, "Ready")]
     .filter((condition) => condition?.status === "True" || condition?.reason === "Deleting")
     .flatMap(({ message } = { type: "", status: "" }) => (message === undefined || message === "" ? [] : [message]));
-  return { tag: "waiting", says: messages[0] ?? "the pair is being taken apart" };
+  return { tag: "waiting", says: messages[0] ?? "the replicas are being deleted" };
 }

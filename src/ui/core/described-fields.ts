@@ -37,7 +37,7 @@ function writeSource(vm: ShownVm): string {
     return `VirtualMachine ${name}${from}`;
   }
   return point === undefined
-    ? "its own template (the guest exists only under protection)"
+    ? "its own template (the VM exists only under protection)"
     : `a test of a recovery point of ${point.guest}`;
 }
 
@@ -104,12 +104,12 @@ export function listFailoverFields({ status }: ShownVm, nowMs: number): readonly
   return [
     ["When", `${last.at} (${writeAgeOf(last.at, nowMs)} ago)`],
     ["Cause", last.cause],
-    ["Stood still", last.durationMs === undefined ? "not measured" : `${last.durationMs} ms`],
-    ["Went on from", `checkpoint ${last.epoch}`],
+    ["Paused for", last.durationMs === undefined ? "not measured" : `${last.durationMs} ms`],
+    ["Resumed from", `checkpoint ${last.epoch}`],
   ];
 }
 
-/** What the agent of one side reports. */
+/** Lists the agent's report for one side. */
 export function listReportFields(side: ShownSide, nowMs: number, paint: Paint): readonly DescribedField[] {
   const links = side.links.map(({ name, alive, rttMs }) => {
     const trip = rttMs === undefined ? "" : ` ${round(rttMs)} ms`;
@@ -119,7 +119,7 @@ export function listReportFields(side: ShownSide, nowMs: number, paint: Paint): 
   const lasted = takeover?.durationMs === undefined ? "" : ` in ${writeAge(takeover.durationMs)}`;
   return [
     ["Role", `${side.role} (${side.state}), term ${side.term}, checkpoint ${side.epoch}`],
-    ["Trouble", side.trouble],
+    ["Problem", side.trouble],
     ["Migration", writeSideMigration(side)],
     ["Waits for", side.wantedShape && `a QEMU started as ${side.wantedShape}`],
     ["In sync", `${round(side.syncPercent)}%${side.lagMs === undefined ? "" : `, ${round(side.lagMs)} ms behind`}`],
@@ -129,7 +129,7 @@ export function listReportFields(side: ShownSide, nowMs: number, paint: Paint): 
     ["Traffic", writeTraffic(side)],
     ["Sends", side.courier && `recovery points (${side.courier.state})`],
     [
-      "Takeovers",
+      "Failovers",
       `${side.takeoversCount}${takeover === undefined ? "" : `, the last ${writeAgeOf(takeover.at, nowMs)} ago${lasted}`}`,
     ],
     ["Reported", `${writeAgeOf(side.reportedAt, nowMs)} ago`],
@@ -138,7 +138,7 @@ export function listReportFields(side: ShownSide, nowMs: number, paint: Paint): 
 
 const listTrackingFields = ({ tracker, tracking }: ShownSide): readonly DescribedField[] => [
   ["Tracking", tracking?.method ?? tracker],
-  ["Passed over", tracking?.passedOver?.length === 0 ? undefined : tracking?.passedOver?.join("; ")],
+  ["Skipped", tracking?.passedOver?.length === 0 ? undefined : tracking?.passedOver?.join("; ")],
 ];
 
 function writeSideMigration({ liveProtection: report }: ShownSide): string | undefined {

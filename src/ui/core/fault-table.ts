@@ -1,4 +1,4 @@
-/** The tables of `faults`, and what a person is to do about what they show. */
+/** Tables and remedies of `faults`. */
 import { type FaultStatus } from "../../api/fault.ts";
 import { writeAgeOf } from "../../lib/age.ts";
 import { type Paint } from "../../lib/colors.ts";
@@ -64,7 +64,7 @@ function writeRemedy({ vm: { metadata }, fault: { node, component, state, remedy
   return `  ${component} of ${node}: ${remedy}${state === "Isolated" ? `; then ${clear}` : ""}`;
 }
 
-/** For programs: each record with the name of its ProtectedVM. */
+/** Machine-readable form: each record with the name of its ProtectedVM. */
 export const encodeFaults = (shown: readonly ShownFault[]): unknown => ({
   faults: shown.map(({ vm: { metadata }, fault }) => ({
     namespace: metadata.namespace,

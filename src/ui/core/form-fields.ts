@@ -1,8 +1,8 @@
-/** What people type into the console's forms, and the sentences that say what is wrong with it. */
+/** Validators for the console's form fields. */
 import { NAME_LENGTH_MAX, NAME_PATTERN } from "../../api/fields.ts";
 import { parseQuantity } from "../../lib/quantity.ts";
 
-/** For each field by its name, a sentence that says what it must be instead. A valid field has no sentence. */
+/** Error message by field name. Valid fields have none. */
 export type FieldErrors = Readonly<Record<string, string | undefined>>;
 
 export const hasFieldErrors = (troubles: FieldErrors): boolean =>
@@ -32,6 +32,6 @@ export function validateNetwork(text: string): string | undefined {
     : "must be pod, or a NetworkAttachmentDefinition as NAME or NAMESPACE/NAME";
 }
 
-/** The trouble of a field that may stay empty. */
+/** Validates an optional field. */
 export const unlessEmpty = (text: string, find: (text: string) => string | undefined): string | undefined =>
   text === "" ? undefined : find(text);

@@ -14,7 +14,7 @@ test("only a guest that is shut down is started, and only one that waits for it 
   expect(guests.map((vm) => offerRestart(vm).refused === undefined)).toEqual([false, false, true]);
 });
 
-test("a restart is followed until the guest runs, or something else stands in its way", () => {
+test("a restart is followed until the guest runs, or is blocked by something else", () => {
   const { judge } = offerRestart(stalledFor("RestartNeeded"));
   expect([stalledFor("RestartNeeded"), stalledFor("NodesMissing"), buildShownVm()].map((vm) => judge(vm).tag)).toEqual([
     "waiting",
@@ -23,7 +23,7 @@ test("a restart is followed until the guest runs, or something else stands in it
   ]);
 });
 
-test("ending the points of a guest that runs at another site lets it go on here, so its name has to be typed", () => {
+test("removing the DRPolicy of a superseded VM resumes it here, so its name must be typed", () => {
   const superseded = buildShownVm({ conditions: [buildCondition("RecoveryPointFresh", "False", "Superseded", "")] });
   expect([buildShownVm(), superseded].map((vm) => offerPolicy(vm, undefined).question.word)).toEqual([
     undefined,

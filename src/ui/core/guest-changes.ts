@@ -1,4 +1,4 @@
-/** What a person changes of a ProtectedVM with one patch: whether it makes sense now, what will happen, and how far it is. */
+/** Single-patch changes of a ProtectedVM: preconditions, confirmation prompts and progress. */
 import { ALLOW_RESTART_ANNOTATION, requestAnnotations } from "../../api/requests.ts";
 import { type Json } from "../../lib/json-merge.ts";
 import { findLongerPauseMs } from "./live-progress.ts";
@@ -7,12 +7,12 @@ import { findVmCondition, type ShownVm } from "../../cluster/core/objects/vm-vie
 import { type Question } from "../../lib/confirmation.ts";
 
 export type GuestChange = {
-  /** Why the change makes no sense now. */
+  /** The reason why the change is not possible now. */
   readonly refused?: string | undefined;
   readonly question: Question;
-  /** A merge patch that names the uid, so that another object of that name is refused. */
+  /** A merge patch that includes the uid, so it fails on a recreated object. */
   readonly patch: Json;
-  /** Takes the object as it is later. */
+  /** Determines the progress from the current object. */
   readonly judge: (now: ShownVm) => WaitStep;
 };
 
@@ -33,18 +33,18 @@ function judgeRunning(now: ShownVm): WaitStep {
   const node = now.status?.primary?.node;
   const stalled = findVmCondition(now, "Stalled");
   if (node !== undefined) {
-    return { tag: "done", says: `the guest runs on ${node}` };
+    return { tag: "done", says: `the VM runs on ${node}` };
   }
   // The operator may not have seen yet that the restart is allowed.
   return stalled?.status === "True" && !awaitsRestart(now)
-    ? { tag: "refused", says: `it waits for you: ${stalled.message ?? ""}` }
-    : { tag: "waiting", says: "the guest is being started" };
+    ? { tag: "refused", says: `action required: ${stalled.message ?? ""}` }
+    : { tag: "waiting", says: "the VM is being started" };
 }
 
 export const offerStart = (vm: ShownVm): GuestChange => ({
   refused: isShutDown(vm) ? undefined : `${vm.metadata.name} is not shut down`,
   question: {
-    explains: ["The guest boots from its disks, and is protected again."],
+    explains: ["The VM boots from its disks, and is protected again."],
     asks: `Start ${vm.metadata.name}?`,
   },
   patch: encodeMark(vm, requestAnnotations.start),
@@ -54,7 +54,7 @@ export const offerStart = (vm: ShownVm): GuestChange => ({
 export const offerRestart = (vm: ShownVm): GuestChange => ({
   refused: awaitsRestart(vm) ? undefined : `${vm.metadata.name} needs no restart`,
   question: {
-    explains: ["It is shut down and boots again, in a form that can be copied. Its clients lose their connections."],
+    explains: ["It is shut down and boots again, ready for replication. Its clients lose their connections."],
     asks: `Restart ${vm.metadata.name} once?`,
   },
   patch: encodeMark(vm, ALLOW_RESTART_ANNOTATION),
@@ -71,25 +71,25 @@ export function offerLongerPause(vm: ShownVm): GuestChange | undefined {
   return {
     question: {
       explains: [
-        `The guest is copied once more while it runs, and then stands still for about ${maxPauseMs} ms. Open connections stay open.`,
+        `The VM is copied again while it runs, and then pauses for about ${maxPauseMs} ms. Open connections stay open.`,
       ],
       asks: `Move ${name} with a longer pause?`,
     },
     patch: encodeSpec(vm, { liveProtection: { maxPauseMs } }),
-    judge: () => ({ tag: "done", says: `it is tried again, with a pause of up to ${maxPauseMs} ms` }),
+    judge: () => ({ tag: "done", says: `retrying with a pause of up to ${maxPauseMs} ms` }),
   };
 }
 
-/** The two levels of availability, and what each means to the guest's clients. */
+/** The two protection modes, and their effect on clients. */
 export const LEVEL_WORDS = {
   FaultTolerant: {
     word: "keeps running",
-    means: "Clients notice nothing. Its answers wait for the other node, some milliseconds each.",
+    means: "Connections survive a failover. Each reply waits a few milliseconds for the standby.",
   },
   HighAvailability: {
     word: "starts again",
     means:
-      "It boots on the other node with every write. Each disk write waits for the other node; network replies do not.",
+      "It boots on the other node with no disk writes lost. Each disk write waits for the other node; network replies do not.",
   },
 } as const;
 
@@ -104,12 +104,12 @@ export function offerOtherLevel(vm: ShownVm): GuestChange {
     question: {
       explains: [
         `From then on ${name} ${word} when its node fails. ${means}`,
-        "The guest runs on, without protection until its standby is in sync again.",
+        "The VM keeps running, but is unprotected until its standby is in sync again.",
       ],
       asks: `Change ${name} to ${mode}?`,
     },
     patch: encodeSpec(vm, { mode }),
-    judge: () => ({ tag: "done", says: `the level ${mode} is asked for` }),
+    judge: () => ({ tag: "done", says: `mode ${mode} was requested` }),
   };
 }
 
@@ -120,14 +120,14 @@ export function offerPolicy(vm: ShownVm, policy: string | undefined): GuestChang
     return {
       question: {
         explains: [
-          "The vault keeps the points that it has, for as long as it is set to. What the guest writes from now on is lost with this site.",
+          "The vault keeps existing points for its retention period. Data written from now on is lost if this site is lost.",
           ...(isSuperseded(vm)
             ? [
-                `${name} was started at another site, and goes on here as well: end it over there first, or clients find two of it.`,
+                `${name} was started at another site and will also resume here: stop it there first to avoid split brain.`,
               ]
             : []),
         ],
-        asks: `Send no more recovery points of ${name}?`,
+        asks: `Stop sending recovery points of ${name}?`,
         ...(isSuperseded(vm) ? { word: name } : {}),
       },
       patch: encodeSpec(vm, { disasterRecovery: null }),
@@ -136,39 +136,35 @@ export function offerPolicy(vm: ShownVm, policy: string | undefined): GuestChang
   }
   return {
     question: {
-      explains: [
-        "The guest is not interrupted. All that the vault lacks of its disks is sent, before there is a point.",
-      ],
-      asks: `Send recovery points of ${name} by ${policy}?`,
+      explains: ["The VM is not interrupted. The first recovery point is available once the vault has all disk data."],
+      asks: `Send recovery points of ${name} with ${policy}?`,
     },
     patch: encodeSpec(vm, { disasterRecovery: { policyRef: { name: policy } } }),
-    judge: () => ({ tag: "done", says: `recovery points of ${name} by ${policy} are asked for` }),
+    judge: () => ({ tag: "done", says: `recovery points of ${name} with ${policy} were requested` }),
   };
 }
 
 const isSuperseded = (vm: ShownVm): boolean => findVmCondition(vm, "RecoveryPointFresh")?.reason === "Superseded";
 
-/** A pause is no change of the ProtectedVM: KubeVirt is asked, about the instance that runs the guest. */
+/** Pausing does not change the ProtectedVM: it is a KubeVirt request on the primary's VMI. */
 export function offerPause(vm: ShownVm): Omit<GuestChange, "patch"> & { readonly verb: "pause" | "unpause" } {
   const { name } = vm.metadata;
   const refused = vm.status?.primary === undefined ? `${name} does not run` : undefined;
   const isPaused = ({ status }: ShownVm): boolean => status?.guestState === "Paused";
-  const waiting: WaitStep = { tag: "waiting", says: "waiting for the side that runs the guest" };
+  const waiting: WaitStep = { tag: "waiting", says: "waiting for the primary" };
   if (isPaused(vm)) {
     return {
       verb: "unpause",
       refused,
-      question: { explains: ["It goes on where it stands."], asks: `Let ${name} go on?` },
-      judge: (now) => (isPaused(now) ? waiting : { tag: "done", says: `${name} goes on` }),
+      question: { explains: ["The VM continues from where it was paused."], asks: `Resume ${name}?` },
+      judge: (now) => (isPaused(now) ? waiting : { tag: "done", says: `${name} has resumed` }),
     };
   }
   return {
     verb: "pause",
     refused,
     question: {
-      explains: [
-        "The guest stands still, answers nobody, and stays protected. A takeover or a switchover lets it go on.",
-      ],
+      explains: ["The VM stops responding, but stays protected. A failover or switchover resumes it."],
       asks: `Pause ${name}?`,
     },
     judge: (now) => (isPaused(now) ? { tag: "done", says: `${name} is paused` } : waiting),

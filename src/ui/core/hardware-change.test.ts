@@ -49,7 +49,7 @@ const readDomain = (spec: Json, ...path: readonly string[]): unknown =>
 const listTroubles = (fields: HardwareFields): unknown =>
   JSON.parse(JSON.stringify(findHardwareTroubles(machine, fields)));
 
-test("the fields of the machine as it is change nothing", () => {
+test("unchanged fields produce no change", () => {
   const fields = proposeHardware(machine);
   expect(fields).toEqual({
     processors: "4",
@@ -62,7 +62,7 @@ test("the fields of the machine as it is change nothing", () => {
   expect(listTroubles(fields)).toEqual({});
 });
 
-test("processors and memory are what was asked for, wherever the spec had them, also beside other changes", () => {
+test("CPUs and memory are what was asked for, wherever the spec had them, also beside other changes", () => {
   const spec = change({ processors: "6", memory: "8Gi", "newCard 0": "pod", "newDisk 0": "5Gi" });
   expect(readHardware(spec)).toMatchObject({ processors: 6, memory: "8Gi" });
   expect(readDomain(spec, "cpu")).toEqual({ cores: 6, model: "EPYC" });
@@ -70,7 +70,7 @@ test("processors and memory are what was asked for, wherever the spec had them, 
   expect(readDomain(change({ memory: "8Gi" }), "cpu")).toEqual({ sockets: 2, cores: 2, model: "EPYC" });
 });
 
-test("a card keeps its address and its model on another network, and a new one gets the model", () => {
+test("a NIC keeps its address and its model on another network, and a new one gets the model", () => {
   const fields = { "card lan": "pod", "newCard 0": "", "newCard 1": "infra/backup" };
   expect(planHardwareChange(machine, fields).says).toEqual([textWith("lan", "pod"), textWith("net2", "infra/backup")]);
   expect(readDomain(change(fields), "devices", "interfaces")).toEqual([
@@ -79,7 +79,7 @@ test("a card keeps its address and its model on another network, and a new one g
   ]);
 });
 
-test("the card that KubeVirt adds by itself stays beside a new one, and does not come back when the last is taken out", () => {
+test("the NIC that KubeVirt adds by itself stays beside a new one, and does not come back when the last is taken out", () => {
   expect(readHardware(change({ "card lan": "" })).cards).toEqual([]);
   const bare = { ...machine, spec: { template: { spec: { domain: { memory: { guest: "1Gi" } } } } } };
   expect(readHardware(change({ "newCard 0": "lan" }, bare)).cards.map(({ network }) => network)).toEqual([
@@ -88,7 +88,7 @@ test("the card that KubeVirt adds by itself stays beside a new one, and does not
   ]);
 });
 
-test("disks grow, leave without their data, and come under a name that no claim has", () => {
+test("disks grow, are detached without data loss, and are added under an unused name", () => {
   const fields = { "size system": "30Gi", "detach data": "yes", "newDisk 0": "5Gi" };
   expect(planHardwareChange(machine, fields)).toMatchObject({
     says: [textWith("data", "web-data"), textWith("disk3", "5Gi"), textWith("30Gi", "20Gi")],

@@ -1,8 +1,8 @@
 /**
- * A change of a machine's hardware, from the fields of a form: what is wrong with them, what will be different, and the patches.
+ * Hardware change of a VM from form fields: validation, summary and patches.
  *
- * The fields are `processors`, `memory`, `card NAME` (its network; empty takes the card out), `size NAME` and `detach NAME` of a
- * disk, and `newCard N` and `newDisk N`, counted from 0. A field that is missing leaves its part as it is.
+ * The fields are "processors", "memory", "card NAME" (the NIC's network; empty removes it), "size NAME" and "detach
+ * NAME" for a disk, and "newCard N" and "newDisk N", counted from 0. A missing field means no change.
  */
 import { type Json, mergeJson, readObject, readObjects, readText } from "../../lib/json-merge.ts";
 import { parseQuantity } from "../../lib/quantity.ts";
@@ -39,7 +39,7 @@ export type HardwareChange = {
 const findClaim = ({ claims }: ChangedMachine, name: string | undefined): Json | undefined =>
   claims.find((claim) => readText(claim, "metadata", "name") === name);
 
-/** The fields for the machine as it is. */
+/** Returns the form's initial values. */
 export function proposeHardware(machine: ChangedMachine): HardwareFields {
   const { processors, memory, cards, disks } = readHardware(machine.spec);
   const sizes = disks.flatMap(({ name, claim, isCdrom }) => {
@@ -54,7 +54,7 @@ export function proposeHardware(machine: ChangedMachine): HardwareFields {
   };
 }
 
-/** The fields of one sort that are not empty: the whole name of each, and its value. */
+/** Lists the name and value of each non-empty field with this prefix. */
 const listFilled = (fields: HardwareFields, sort: string): readonly (readonly [string, string])[] =>
   Object.entries(fields).filter(([field, value]) => field.startsWith(`${sort} `) && value !== "");
 
@@ -71,14 +71,14 @@ export function findHardwareTroubles(machine: ChangedMachine, given: HardwareFie
       : undefined;
   const ofEach: readonly (readonly [string, string | undefined])[] = [
     ...cards.map(([field, network]) => [field, validateNetwork(network)] as const),
-    ...onPodToo.map((field) => [field, "must be another network: only one card can be on the pod's"] as const),
+    ...onPodToo.map((field) => [field, "must be another network: only one NIC can be on the pod network"] as const),
     ...listFilled(fields, "size").map(
       ([field, size]) => [field, validateSize(size) ?? findShrinking(field, size)] as const,
     ),
     ...listFilled(fields, "newDisk").map(([field, size]) => [field, unlessEmpty(size, validateSize)] as const),
     ...(detached.length < disks.length
       ? []
-      : detached.slice(0, 1).map(([field]) => [field, "must stay empty: the machine needs a disk"] as const)),
+      : detached.slice(0, 1).map(([field]) => [field, "must stay empty: the VM needs a disk"] as const)),
   ];
   return {
     processors: validateCount(fields["processors"] ?? "", 1, PROCESSORS_MAX),
@@ -87,7 +87,7 @@ export function findHardwareTroubles(machine: ChangedMachine, given: HardwareFie
   };
 }
 
-/** The fields must have no troubles. */
+/** The fields must be valid. */
 export function planHardwareChange(machine: ChangedMachine, given: HardwareFields): HardwareChange {
   const before = proposeHardware(machine);
   const fields = { ...before, ...given };
@@ -95,7 +95,7 @@ export function planHardwareChange(machine: ChangedMachine, given: HardwareField
   const domain = encodeGuestSize(machine.spec, { processors: Number(processors), memory });
   const size = {
     says: [
-      ...("cpu" in domain ? [`Processors: ${processors} instead of ${before["processors"] ?? ""}.`] : []),
+      ...("cpu" in domain ? [`CPUs: ${processors} instead of ${before["processors"] ?? ""}.`] : []),
       ...("memory" in domain ? [`Memory: ${memory} instead of ${before["memory"] ?? ""}.`] : []),
     ],
     patch: { template: { spec: { domain } } },
@@ -118,7 +118,7 @@ export function planHardwareChange(machine: ChangedMachine, given: HardwareField
 
 type Part = Pick<HardwareChange, "says" | "patch">;
 
-/** As many names such as `disk2` as are wanted, of those that are not taken. */
+/** Returns `count` unused names such as `disk2`. */
 function listFreeNames(prefix: string, count: number, isTaken: (name: string) => boolean): readonly string[] {
   const names: string[] = [];
   for (let number = 2; names.length < count; number += 1) {
@@ -142,14 +142,14 @@ function planCards({ spec }: ChangedMachine, fields: HardwareFields): Part {
     }
     const kept = { ...pickText(card, "model"), ...pickText(card, "macAddress") };
     return wanted === ""
-      ? { says: [`Card ${name} is taken out.`], items: [] }
-      : { says: [`Card ${name}: on ${wanted} instead of ${network}.`], items: [encodeCard(name, wanted, kept)] };
+      ? { says: [`NIC ${name} is removed.`], items: [] }
+      : { says: [`NIC ${name}: on ${wanted} instead of ${network}.`], items: [encodeCard(name, wanted, kept)] };
   });
   const networks = listFilled(fields, "newCard").map(([, network]) => network);
   const added = listFreeNames("net", networks.length, (name) => cards.some((card) => card.name === name)).map(
     (name, index) => ({
-      says: [`A new card ${name} on ${networks[index] ?? ""}.`],
-      // The guest has a driver for the model of its first card.
+      says: [`A new NIC ${name} on ${networks[index] ?? ""}.`],
+      // The guest has a driver for the model of its first NIC.
       items: [encodeCard(name, networks[index] ?? "", pickText(interfaces[0], "model"))],
     }),
   );
@@ -197,7 +197,7 @@ function planDisks(machine: ChangedMachine, fields: HardwareFields): Part {
   return {
     says: [
       ...gone.map(
-        ({ name, claim }) => `Disk ${name} is taken out${claim === undefined ? "" : `; its volume ${claim} stays`}.`,
+        ({ name, claim }) => `Disk ${name} is detached${claim === undefined ? "" : `; its volume ${claim} stays`}.`,
       ),
       ...added.map(({ name, size }) => `A new, empty disk ${name} of ${size}.`),
     ],

@@ -17,7 +17,7 @@ const turns: readonly GuestTurn[] = [
 const fault = { node: "node-a", component: "host", lastAt: at(20), repairedAt: at(50) } as FaultStatus;
 
 describe("the last hour", () => {
-  test("each node has a lane with what it was, and stretches that are alike are one", () => {
+  test("each node has a lane of its roles, and equal adjacent intervals are merged", () => {
     expect(layLanes({ turns, faults: [fault] }, span)).toEqual([
       {
         node: "node-a",
@@ -49,7 +49,7 @@ describe("the last hour", () => {
     expect(measureProtected([], span)).toBeUndefined();
   });
 
-  test("without a history the condition Ready tells the present turn", () => {
+  test("without a history the Ready condition gives the current entry", () => {
     const [turn, ...more] = listTurns(buildShownVm({ status: { history: undefined } }));
     expect(turn).toMatchObject({ at: "2026-01-31T08:10:00Z", primary: "node-a", standby: "node-b", ready: true });
     expect(more).toEqual([]);

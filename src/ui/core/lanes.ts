@@ -1,16 +1,16 @@
-/** Who ran a guest and who held its copy, over time: one lane for each node. */
+/** Role timeline of a guest, with one lane per node. */
 import { type FaultStatus } from "../../api/fault.ts";
 import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
 
-/** Who has which side from `at` on, until the next turn. */
+/** The roles from `at` until the next entry. */
 export type GuestTurn = {
   readonly at: string;
   readonly primary?: string | undefined;
   readonly standby?: string | undefined;
-  /** Whether the guest would have survived the loss of either node. */
+  /** True if the guest would have survived the loss of either node. */
   readonly ready: boolean;
   readonly says: string;
-  /** Who asked for the change. */
+  /** The user who requested the change. */
   readonly by?: string | undefined;
 };
 
@@ -19,7 +19,7 @@ const findNodes = (status: ShownVm["status"]): Pick<GuestTurn, "primary" | "stan
   standby: status?.standby?.node,
 });
 
-/** The latest first: its history, or what its conditions tell where the operator does not write one. */
+/** Returns the history, newest first, or derives one entry from the conditions if the operator writes none. */
 export function listTurns({ status }: ShownVm): readonly GuestTurn[] {
   const { history } = (status ?? {}) as { readonly history?: readonly GuestTurn[] };
   const ready = status?.conditions?.find(({ type }) => type === "Ready");
@@ -30,7 +30,7 @@ export function listTurns({ status }: ShownVm): readonly GuestTurn[] {
   return [{ at: ready.lastTransitionTime, primary, standby, ready: ready.status === "True", says: ready.message }];
 }
 
-/** `copies`: the standby does not have a whole copy yet. `lost`: the node was away. */
+/** `runs`: primary. `holds`: standby in sync. `copies`: standby resyncing. `lost`: node down. */
 export type LanePart = "runs" | "holds" | "copies" | "lost";
 export type LaneStretch = { readonly part: LanePart; readonly fromMs: number; readonly toMs: number };
 export type Lane = { readonly node: string; readonly stretches: readonly LaneStretch[] };
@@ -38,7 +38,7 @@ export type Span = { readonly fromMs: number; readonly toMs: number };
 
 type LifeOfGuest = { readonly turns: readonly GuestTurn[]; readonly faults: readonly FaultStatus[] };
 
-/** Turns may come in any order. */
+/** Entries may be in any order. */
 export function layLanes({ turns, faults }: LifeOfGuest, span: Span): readonly Lane[] {
   const periods = listPeriods(turns, span);
   const nodes = new Set(
@@ -92,7 +92,7 @@ function joinEqual(stretches: readonly LaneStretch[]): readonly LaneStretch[] {
   return joined;
 }
 
-/** In how much of the time that is known the guest would have survived a loss, in percent; undefined when nothing is known. */
+/** Returns the percentage of the recorded time in which the guest was protected; undefined without records. */
 export function measureProtected(turns: readonly GuestTurn[], span: Span): number | undefined {
   const periods = listPeriods(turns, span);
   const sum = (of: typeof periods): number => of.reduce((total, { fromMs, toMs }) => total + toMs - fromMs, 0);

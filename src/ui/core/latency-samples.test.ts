@@ -8,7 +8,7 @@ test("a page that stays open keeps only the latest samples", () => {
   expect([samples.length, samples.at(-1)]).toEqual([720, at(9_990)]);
 });
 
-test("a curve says nothing of a time in which no figures came", () => {
+test("the curve has a gap where no metrics arrived", () => {
   const samples = [0, 10, 20, 120, 130].map(at);
   expect(listLatencyRuns(samples, { fromMs: 5_000, toMs: 130_000 })).toEqual([[10, 20].map(at), [120, 130].map(at)]);
   expect([25_000, 100_000].map((ms) => findLatencyAt(samples, ms))).toEqual([at(20), undefined]);

@@ -1,15 +1,15 @@
-/** The added latency of a guest over time. The status has only the latest figures, so whoever shows a curve collects them. */
+/** Time series of a guest's added latency. The status has only the latest values, so the console collects them. */
 import { type Span } from "./lanes.ts";
 import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
 
 export type LatencySample = { readonly atMs: number; readonly p50Ms: number; readonly p99Ms: number };
 
-/** Figures come every ten seconds, and with each other change of the status; this is room for an hour of both. */
+/** Enough for one hour: metrics arrive every ten seconds and with every other status change. */
 const SAMPLES_MAX = 720;
-/** After three writes that did not come, nobody knows what the latency was in between. */
+/** After three missed updates, the latency in between is unknown. */
 const GAP_MS = 35_000;
 
-/** Undefined while the guest's answers do not wait for checkpoints, whatever figures the status still has. */
+/** Undefined while output does not wait for checkpoints, even if the status still has old metrics. */
 export const findCheckpointFigures = ({ spec, status }: ShownVm): NonNullable<ShownVm["status"]>["checkpoint"] =>
   status?.resync !== undefined || spec?.mode === "HighAvailability" ? undefined : status?.checkpoint;
 
@@ -30,6 +30,6 @@ export function listLatencyRuns(samples: readonly LatencySample[], span: Span): 
   return runs;
 }
 
-/** The sample that held at that moment, if there is one. */
+/** Returns the sample that was current at that time, if any. */
 export const findLatencyAt = (samples: readonly LatencySample[], ms: number): LatencySample | undefined =>
   samples.findLast(({ atMs }) => atMs <= ms && ms - atMs <= GAP_MS);

@@ -1,4 +1,4 @@
-/** What people are shown of a live protection: how far the guest has come, where it went, and what helps after a refusal. */
+/** Live protection texts: progress, result, and remedies after a refusal. */
 import { liveProtection, type LiveProtectionStatus, MAX_PAUSE_MS_DEFAULT } from "../../api/live-protection.ts";
 import { machineNameOf } from "../../api/recover-from.ts";
 import { writeAge, writeAgeOf } from "../../lib/age.ts";
@@ -6,7 +6,7 @@ import { writeSize } from "../../lib/size.ts";
 import { type DescribedField } from "./described-fields.ts";
 import { findMigration, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
 
-/** Says what the pause must be instead; undefined if spec.liveProtection.maxPauseMs may have this value. */
+/** Returns an error message unless the value is valid for spec.liveProtection.maxPauseMs. */
 export function findPauseTrouble(maxPauseMs: number): string | undefined {
   const wanted = liveProtection.safeParse({ maxPauseMs }).error?.issues[0]?.message;
   return wanted === undefined ? undefined : `must be ${wanted}`;
@@ -21,14 +21,14 @@ export function findLongerPauseMs(vm: ShownVm): number | undefined {
   return helps && findPauseTrouble(neededPauseMs) === undefined ? neededPauseMs : undefined;
 }
 
-/** What the operator waits for while the guest migrates, with percent and estimate; undefined before and after that. */
+/** Formats the migration's current step, percentage and estimate; undefined outside a migration. */
 export function writeMigration(vm: ShownVm): string | undefined {
   const migration = findMigration(vm);
   if (migration === undefined) {
     return undefined;
   }
   const { phase, message = `phase ${phase}` } = migration;
-  return phase === "Switch" ? `the guest stands still, ${message}` : `${message}${writeCopied(migration)}`;
+  return phase === "Switch" ? `the VM is paused, ${message}` : `${message}${writeCopied(migration)}`;
 }
 
 function writeCopied({ percent, secondsLeft }: LiveProtectionStatus): string {
@@ -36,14 +36,14 @@ function writeCopied({ percent, secondsLeft }: LiveProtectionStatus): string {
   return percent === undefined ? rest : `: ${Math.floor(percent)} %${rest}`;
 }
 
-/** Where the guest went and how long it stood still; undefined unless it has moved. */
+/** Formats the target node and the pause; undefined unless the guest has moved. */
 export function writeArrival({ status }: ShownVm): string | undefined {
   const { phase, targetNode = "the second node", pauseMs } = status?.liveProtection ?? {};
   const pause = pauseMs === undefined ? "" : `, and QEMU paused it for ${pauseMs} ms`;
-  return phase === "Moved" ? `the guest has moved to ${targetNode} without a restart${pause}` : undefined;
+  return phase === "Moved" ? `the VM has moved to ${targetNode} without a restart${pause}` : undefined;
 }
 
-/** The node of the VirtualMachine's own instance, while the guest that has moved away from it runs on its other node. */
+/** Returns the migration's source node, which has the VirtualMachine's own VMI, while it is the standby. */
 export function findLeftNode({ status = {} }: ShownVm): string | undefined {
   const { phase, sourceNode } = status.liveProtection ?? {};
   return phase === "Moved" && status.standby?.node === sourceNode ? sourceNode : undefined;
@@ -64,7 +64,7 @@ export function listLiveFields(vm: ShownVm, nowMs: number): readonly DescribedFi
   const migration = writeMigration(vm);
   return [
     ["Phase", `${phase}${reason === undefined ? "" : ` (${reason})`}${age}`],
-    ["Says", migration ?? writeArrival(vm) ?? message],
+    ["Message", migration ?? writeArrival(vm) ?? message],
     ["Ran on", sourceNode],
     ["Attempt", attempt?.toString()],
     ["Left to copy", migration === undefined ? undefined : writeLeft(leftBytes)],

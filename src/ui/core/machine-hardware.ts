@@ -1,10 +1,10 @@
-/** Processors, memory, network cards and disks in the spec of a VirtualMachine: how they are read and written. */
+/** Reads and writes CPUs, memory, NICs and disks in a VirtualMachine's spec. */
 import { completeInstance } from "../../api/kubevirt-defaults.ts";
 import { type Json, readObject, readObjects, readPath, readText } from "../../lib/json-merge.ts";
 import { readMemorySize, readSockets } from "../../cluster/core/objects/guest-size.ts";
 import { claimNameOf } from "../../cluster/core/guest/guest-source.ts";
 
-/** The name of the pod's network, where people name networks. */
+/** The name that users enter for the pod network. */
 export const POD_NETWORK = "pod";
 export const PROCESSORS_MAX = 256;
 
@@ -41,7 +41,7 @@ export function readHardware(machineSpec: Json): MachineHardware {
   };
 }
 
-/** A merge patch of the instance's `domain`. What is as it was stays as it is written, such as two sockets. */
+/** Builds a merge patch of the VMI's `domain`. Unchanged values keep their form, such as two sockets. */
 export function encodeGuestSize(
   machineSpec: Json,
   { processors, memory }: Pick<MachineHardware, "processors" | "memory">,

@@ -1,4 +1,4 @@
-/** Objects as one would keep them in Git: without what the cluster has added, and without requests that were made once. */
+/** Manifests for Git: objects without server-set fields and one-off request annotations. */
 import { CHANGE_TASK_ANNOTATION } from "../api/change-task.ts";
 import { CHANGING_LABEL } from "../api/console-protocol.ts";
 import { type ObjectMeta } from "../../api/object-meta.ts";

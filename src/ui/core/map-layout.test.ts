@@ -42,7 +42,7 @@ function expectLegible({ boxes, lines, width, height }: MapDrawing): void {
   }).toEqual({ covered: 0, loose: [], inBoxes: [], outside: [] });
 }
 
-test("whatever depends on whatever, each edge is one line between its boxes, and nothing hides anything", () => {
+test("for any graph, each edge is one line between its boxes, and nothing overlaps", () => {
   fc.assert(
     fc.property(fc.array(fc.uniqueArray(fc.nat(9), { maxLength: 3 }), { maxLength: 8 }), (lists) => {
       const drawings = splitMap(buildMap(lists)).map((part) => present(layOutMap(part), "a drawing"));

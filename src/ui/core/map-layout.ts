@@ -1,5 +1,5 @@
 /**
- * Where the boxes and lines of the service map go, in pixels. Who asks stands above who is asked.
+ * Layout of the service map, in pixels. Callers are placed above their dependencies.
  *
  * Rows of boxes alternate with rows of labels. A line has a place of its own in every row that it passes, so that it crosses no box
  * and no label hides another. The edge that closes a cycle is laid out like any other, and points upwards.
@@ -10,9 +10,9 @@ export const MAP_BOX = { width: 156, height: 60 } as const;
 const LABEL = { width: 68, height: 22 } as const;
 const PASSING_WIDTH = 8;
 const GAP = { x: 12, y: 26 } as const;
-/** How far from the corners of a box a line ends. */
+/** Minimum distance between a line's end and a box's corner. */
 const INSET = 18;
-/** More boxes than this tell nobody anything in one drawing. */
+/** Larger maps are unreadable. */
 const BOXES_MAX = 40;
 
 export type MapPoint = { readonly x: number; readonly y: number };
@@ -21,7 +21,7 @@ export type MapLine = {
   readonly from: MapNode;
   readonly to: MapNode;
   readonly latencyMs: number | undefined;
-  /** From the box that asks to the box that is asked. */
+  /** From the caller to its dependency. */
   readonly points: readonly MapPoint[];
   /** The middle of the label. */
   readonly label: MapPoint;
@@ -35,7 +35,7 @@ export type MapDrawing = {
   readonly lines: readonly MapLine[];
 };
 
-/** The parts of the map that have no edge between them, the worst first. */
+/** Splits the map into connected components, worst first. */
 export function splitMap(map: ServiceMap): readonly ServiceMap[] {
   const parts = new Map([...map.keys()].map((key) => [key, [key]]));
   for (const { key, edges } of map.values()) {
@@ -52,7 +52,7 @@ export function splitMap(map: ServiceMap): readonly ServiceMap[] {
   return [...Map.groupBy(map, ([key]) => parts.get(key)).values()].map((entries) => new Map(entries));
 }
 
-/** A box, a label, or the room for a line that passes. `x` is its middle. */
+/** A box, a label, or space for a passing line. `x` is its centre. */
 type Slot = { readonly row: number; readonly width: number; readonly above: Slot[]; x: number };
 type Edge = Pick<MapLine, "from" | "to" | "latencyMs"> & { readonly isBack: boolean };
 
@@ -107,7 +107,7 @@ function reserveWay(upper: Slot, lower: Slot): readonly [Slot, ...Slot[]] {
 const meanOf = (values: readonly number[]): number =>
   values.reduce((sum, value) => sum + value, 0) / Math.max(1, values.length);
 
-/** Puts each slot of a row as near to its wish as its neighbours allow. */
+/** Puts each slot of a row as near to its target position as its neighbours allow. */
 function placeRow(row: readonly Slot[], wishOf: (slot: Slot) => number): void {
   const wishes = row.map((slot) => ({ slot, wish: wishOf(slot) })).sort((one, other) => one.wish - other.wish);
   let end = -Infinity;
@@ -119,7 +119,9 @@ function placeRow(row: readonly Slot[], wishOf: (slot: Slot) => number): void {
   row.forEach((slot) => (slot.x -= pushed));
 }
 
-/** Slots go below what leads to them. Then labels move above where they lead, so that a line bends once. Returns the width of all. */
+/**
+ * Places slots below their parents, then moves labels above their targets so that a line bends once. Returns the total width.
+ */
 function placeSlots(slots: readonly Slot[]): number {
   const rows = [...Map.groupBy(slots, (slot) => slot.row)].sort(([one], [other]) => one - other);
   for (const [, row] of rows) {

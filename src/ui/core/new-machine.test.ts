@@ -68,7 +68,7 @@ test("its volumes are fetched, empty or cloned; an ISO of a registry needs none"
   expect(listSources({ source: "template" })).toEqual([{ pvc: { namespace: "shop", name: "golden-system" } }]);
 });
 
-test("a copy has nothing by which it could pass for its template, and does not use its volume", () => {
+test("a copy shares no identifiers with its template, and does not use its volume", () => {
   const spec = encodeNewMachine({ ...fields, source: "template" }, template);
   expect(JSON.stringify(spec["template"])).not.toMatch(/golden|u-1|s-1|02:00/);
 });
@@ -89,7 +89,7 @@ test.each<[Partial<MachineFields>, string]>([
   [{ source: "iso", isoSize: "" }, "isoSize"],
   [{ userData: "ä".repeat(1_025) }, "userData"],
   [{ source: "template", address: "" }, "template"],
-])("mistake %# is said at its field, and at no other", (given, field) => {
+])("error %# is reported only at its field", (given, field) => {
   const troubles = Object.entries(findMachineTroubles({ ...fields, ...given }, undefined));
   expect(troubles.filter(([, says]) => says !== undefined).map(([name]) => name)).toEqual([field]);
 });

@@ -1,6 +1,6 @@
 /**
- * The VirtualMachine that the console makes: from a disk image, from an ISO to install from, or as a copy of another machine. It is
- * made switched off, so that its first start is one under protection and needs no restart.
+ * New VirtualMachine from the console's form: from a disk image, an installer ISO, or as a clone. It is created
+ * stopped, so its first start is already protected and needs no restart.
  */
 import { type Json, mergeJson, readObject, readObjects, readPath } from "../../lib/json-merge.ts";
 import { claimNameOf } from "../../cluster/core/guest/guest-source.ts";
@@ -21,7 +21,7 @@ export type MachineFields = {
   readonly name: string;
   /** `image`, `iso` or `template`. */
   readonly source: string;
-  /** Where the image or the ISO is. */
+  /** URL of the image or ISO. */
   readonly address: string;
   readonly template: string;
   readonly processors: string;
@@ -38,14 +38,14 @@ export type MachineFields = {
 };
 
 const REGISTRY = "docker://";
-/** KubeVirt's limit for user data that stands in the spec. */
+/** KubeVirt's limit for inline user data. */
 const USER_DATA_BYTES_MAX = 2_048;
 
-/** A disk that a guest writes to while it is cloned would be of no use, and a protected one may have newer data elsewhere. */
+/** A clone of a running VM's disk would be inconsistent, and a protected VM may have newer data on its other node. */
 export const canBeTemplate = ({ metadata, status }: ShownVirtualMachine): boolean =>
   status?.created !== true && metadata.annotations?.[ORIGINAL_ANNOTATION] === undefined;
 
-/** Whether the ISO is fetched into a volume. One from a registry is in the pods of both sides instead. */
+/** True if the ISO is imported into a volume. An ISO from a registry is a containerDisk instead. */
 export const hasIsoVolume = ({ source, address }: MachineFields): boolean =>
   source === "iso" && !address.startsWith(REGISTRY);
 
@@ -59,7 +59,7 @@ export function findMachineTroubles(fields: MachineFields, template: ShownVirtua
     storageClass: unlessEmpty(fields.storageClass, validateName),
   };
   if (fields.source === "template") {
-    const says = "must be a machine of this namespace that is switched off and not protected";
+    const says = "must be a stopped, unprotected VM in this namespace";
     return { ...common, template: template === undefined ? says : undefined };
   }
   const isLong = fields.source === "image" && new TextEncoder().encode(fields.userData).length > USER_DATA_BYTES_MAX;
@@ -118,7 +118,7 @@ function listNewDisks(fields: MachineFields): readonly NewDisk[] {
     };
     return [onVolume(system, fetched, fields.diskSize), ...(userData.trim() === "" ? [] : [settings])];
   }
-  // The firmware passes over the empty disk, and boots from it as soon as a system is installed there.
+  // The firmware skips the empty disk, and boots from it as soon as a system is installed there.
   const cdrom = { name: "iso", cdrom: { bus: "sata" }, bootOrder: 2 };
   return [
     onVolume(system, { blank: {} }, fields.diskSize),
@@ -128,7 +128,7 @@ function listNewDisks(fields: MachineFields): readonly NewDisk[] {
   ];
 }
 
-/** Each volume is cloned. Left out is what would make the copy pass for the original: addresses, serial numbers, labels. */
+/** Clones each volume, and omits the original's identity: addresses, serial numbers and labels. */
 function encodeCopy(fields: MachineFields, original: Json): Json {
   const { name, namespace, storageClass, processors, memory } = fields;
   const instance = readObject(original, "template", "spec");

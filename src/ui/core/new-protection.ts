@@ -1,4 +1,4 @@
-/** The ProtectedVM that protects a virtual machine which exists: as `protect` and the web console make it. */
+/** New ProtectedVM for an existing VM, shared by `protect` and the console. */
 import { ALLOW_RESTART_ANNOTATION } from "../../api/requests.ts";
 
 export type NewProtection = {
@@ -32,7 +32,7 @@ export function encodeProtection(wanted: NewProtection): NewProtectedVm {
   };
 }
 
-/** Reads `KEY=VALUE,...`; `wrong` is the first part that is no such pair. */
+/** Reads `KEY=VALUE,...`; `wrong` is the first malformed pair. */
 export function parseLabelPairs(
   text: string,
 ): { readonly labels: Readonly<Record<string, string>> } | { readonly wrong: string } {

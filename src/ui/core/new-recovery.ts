@@ -1,4 +1,4 @@
-/** The ProtectedVM that makes a guest from a recovery point of the vault here: what it is, what is asked before, how far it is. */
+/** New ProtectedVM from a recovery point in the local vault: object, confirmation prompt and progress. */
 import { type RecoveryStatus } from "../../api/protected-vm.ts";
 import { type Json, readText } from "../../lib/json-merge.ts";
 import { type ConditionSummary } from "./condition-summary.ts";
@@ -8,7 +8,7 @@ import { type WaitStep } from "./requests.ts";
 import { findVmCondition, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
 import { type Question } from "../../lib/confirmation.ts";
 
-/** `test`: it boots and goes again. `start`: its site is lost. `move`: it still runs at its site. */
+/** `test`: boot and discard. `start`: the source site is lost. `move`: the guest still runs at its source site. */
 export type RecoveryDeed = "test" | "start" | "move";
 
 export type NewRecovery = {
@@ -24,10 +24,9 @@ export type NewRecovery = {
   readonly placement: Json;
 };
 
-/** The placement of a guest whose owner names none. */
+/** The default placement. */
 export const ANY_NODES = { nodeSelector: { "kubernetes.io/os": "linux" } } as const;
 
-/** The name of the ProtectedVM, where its owner gives none. */
 export function nameRecovered(guest: string, verb: RecoveryDeed): string {
   const own = guest.split("/").at(-1) ?? "";
   return verb === "test" ? `${own}-recovery-test` : own;
@@ -61,7 +60,7 @@ export function encodeRecovery({
   };
 }
 
-/** The question before a start or a move. */
+/** Builds the confirmation prompt for a start or a move. */
 export function askTakeover({
   metadata: { name, namespace = "" },
   spec,
@@ -71,12 +70,12 @@ export function askTakeover({
   const explains =
     readText(spec, "recoverFrom", "source") === "Running"
       ? [
-          `${guest} is made here as ProtectedVM ${namespace}/${name}. It runs on at its site until its disks are here.`,
-          "Then it is stopped there, what it has written meanwhile follows, and it boots here. Nothing of it is lost.",
+          `${guest} is created here as ProtectedVM ${namespace}/${name}. It keeps running at its source site until its disks are copied.`,
+          "Then it is stopped there, the remaining changes are copied, and it boots here. No data is lost.",
         ]
       : [
-          `${guest} is made here from recovery point ${at}, as ProtectedVM ${namespace}/${name}. What it wrote after that point is not in it.`,
-          "Its former site is superseded: where the guest still runs there, it is stopped as soon as that site reaches the vault.",
+          `${guest} is created here from recovery point ${at}, as ProtectedVM ${namespace}/${name}. Data written after that point is lost.`,
+          "Its source site is superseded: if the VM still runs there, it is stopped as soon as that site reaches the vault.",
         ];
   return { explains, asks: `Run ${guest} here from now on?`, word: name };
 }
@@ -111,10 +110,14 @@ const ARRIVALS = {
     waiting: ["mending", "Being tested"],
     refused: ["needsYou", "Test not passed"],
   },
-  Takeover: { done: ["good", "Runs here"], waiting: ["mending", "On its way"], refused: ["needsYou", "Waits for you"] },
+  Takeover: {
+    done: ["good", "Runs here"],
+    waiting: ["mending", "Recovering"],
+    refused: ["needsYou", "Needs attention"],
+  },
 } as const;
 
-/** How far a guest with `recoverFrom` is, in one word and one sentence. */
+/** Summarizes the progress of a guest with `recoverFrom` as a label and a sentence. */
 export function summarizeArrival(vm: ShownVm): ConditionSummary {
   const { recovery } = vm.status ?? {};
   const use = vm.spec?.recoverFrom?.use ?? "Test";
@@ -132,8 +135,8 @@ function summarizeRecovered({ guest, site, point, at, return: known }: RecoveryS
   }
   const sentence = toSentence(known.obstacle ?? known.message);
   return known.phase === "Returned"
-    ? { tone: "off", word: "Returned", sentence }
-    : { tone: known.obstacle === undefined ? "mending" : "needsYou", word: "Returning", sentence };
+    ? { tone: "off", word: "Failed back", sentence }
+    : { tone: known.obstacle === undefined ? "mending" : "needsYou", word: "Failing back", sentence };
 }
 
 const isBeingCreated = (vm: ShownVm): boolean =>
@@ -145,7 +148,7 @@ function judgeProgress(vm: ShownVm | undefined): WaitStep {
   }
   const [ready, stalled] = [findVmCondition(vm, "Ready"), findVmCondition(vm, "Stalled")];
   if (stalled?.status === "True") {
-    return { tag: "refused", says: `it waits for you (${stalled.reason}): ${stalled.message}` };
+    return { tag: "refused", says: `action required (${stalled.reason}): ${stalled.message}` };
   }
   return { tag: "waiting", says: `${ready?.message ?? "waiting for the operator"}${writeFilled(vm.status?.recovery)}` };
 }

@@ -4,7 +4,7 @@ import { buildNode } from "../../../test/fixtures/ui/doctor-facts.ts";
 import { buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
 import { listLinksToPeers, listNodeComplaints, listNodeHardware } from "./node-hardware.ts";
 
-test("a node's hardware is what its Node tells, and no more", () => {
+test("a node's hardware comes only from its Node object", () => {
   const conditions = [
     { type: "Ready", status: "True" },
     { type: "MemoryPressure", status: "False" },
@@ -25,7 +25,7 @@ test("a node's hardware is what its Node tells, and no more", () => {
   expect(listNodeComplaints(node)).toEqual(["DiskPressure, full"]);
 });
 
-test("a link to another node is as bad as any guest finds it", () => {
+test("a link has the worst state that any VM reports", () => {
   const other = buildShownVm({
     status: {
       links: [

@@ -1,4 +1,4 @@
-/** The hardware of a node, as far as its Node tells it, and its links and faults, as far as the agents of its guests do. */
+/** Node details: hardware from the Node object, links and faults from the status of its guests. */
 import { type FaultStatus } from "../../api/fault.ts";
 import { LINK_CAPACITY_ANNOTATION, REPLICATION_LINKS_ANNOTATION } from "../../api/requests.ts";
 import { writeSize } from "../../lib/size.ts";
@@ -39,11 +39,11 @@ function writeLinks({ metadata: { annotations = {} } }: Node): string {
   return joinKnown(...links, capacity === undefined ? undefined : `${capacity} MiB/s together`);
 }
 
-/** Names and values; what the Node does not tell is left out. */
+/** Omits values that the Node does not report. */
 export function listNodeHardware(node: Node): readonly (readonly [name: string, value: string])[] {
   const { nodeInfo, addresses = [] } = node.status ?? {};
   const all = [
-    ["Processors", writeProcessors(node)],
+    ["CPUs", writeProcessors(node)],
     ["Memory", writeRoom(node, "memory")],
     ["System disk", writeRoom(node, "ephemeral-storage")],
     ["System", joinKnown(nodeInfo?.osImage, nodeInfo?.kernelVersion, writeKvm(node))],
@@ -54,7 +54,9 @@ export function listNodeHardware(node: Node): readonly (readonly [name: string, 
   return all.filter(([, value]) => value !== "");
 }
 
-/** What the kubelet and detectors of problems complain of. All conditions but Ready are True when something is wrong. */
+/**
+ * Lists problems reported by the kubelet and problem detectors. All conditions but Ready are True when something is wrong.
+ */
 export const listNodeComplaints = ({ status }: Node): readonly string[] =>
   (status?.conditions ?? [])
     .filter(({ type, status: is }) => is === "True" && /Pressure$|Unavailable$|Problem$|Deadlock$|^Readonly/.test(type))
@@ -89,7 +91,7 @@ export function listLinksToPeers(node: string, vms: readonly ShownVm[]): readonl
     .toSorted((one, other) => (key(one) < key(other) ? -1 : 1));
 }
 
-/** The parts of the node's hardware that are not well, each once, with what to do. */
+/** Lists each degraded hardware part once, with its remedy. */
 export function listAilingParts(node: string, vms: readonly ShownVm[]): readonly string[] {
   const faults = vms.flatMap(({ status }) => status?.hardwareFaults ?? []).filter((fault) => fault.node === node);
   return [...new Map(faults.map((fault) => [fault.part, `${sayHardwareFault(fault)}; ${fault.remedy}`])).values()];

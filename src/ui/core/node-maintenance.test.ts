@@ -30,7 +30,7 @@ function facts(pairs: readonly ShownPair[], { marked, away }: Cluster = {}): Mai
 }
 
 describe("maintenance may begin", () => {
-  test("when every guest there has another whole copy; what will happen is said", () => {
+  test("when every VM there has a standby in sync; the effects are listed", () => {
     const pairs = [buildPairOn("web", { runsOn: "node-a" }), buildPairOn("db", { runsOn: "node-b" })];
     expect(decideBeginning(facts(pairs))).toEqual({
       tag: "possible",
@@ -42,14 +42,14 @@ describe("maintenance may begin", () => {
     expect(decideBeginning(facts([buildPairOn("new", { isNew: true })]))).toMatchObject({ tag: "possible" });
   });
 
-  test("not while the only whole copy of a guest is there", () => {
+  test("not while the only complete copy of a guest is there", () => {
     expect(decideBeginning(facts([buildPairOn("web", { runsOn: "node-a", isInSync: false })]))).toEqual({
       tag: "refused",
       says: textWith("shop/web", "node-a", "node-b", "kubectl twinrun status web -n shop --watch"),
     });
   });
 
-  test("not while nobody says which side runs a guest", () => {
+  test("not while a VM's primary is unknown", () => {
     expect(decideBeginning(facts([buildPairOn("web", {})]))).toEqual({
       tag: "refused",
       says: textWith("shop/web", "kubectl twinrun status web -n shop"),
@@ -73,7 +73,7 @@ describe("maintenance may begin", () => {
     expect(decideBeginning(facts([staying]))).toMatchObject({ tag: "possible" });
   });
 
-  test("not while the quorum does not answer: a guest that loses its standby would stand still", () => {
+  test("not while the quorum does not answer: a guest that loses its standby would pause", () => {
     const pair = buildPairOn("web", { runsOn: "node-b", isQuorumAway: true });
     expect(decideBeginning(facts([pair]))).toMatchObject({ tag: "refused" });
   });
@@ -107,7 +107,7 @@ describe("a node in maintenance", () => {
     expect(judgeNode(facts([], marked))).toEqual({ mayBeSwitchedOff: true, says: textWith("node-a") });
   });
 
-  test("may not while a guest runs there, may run there, or the operator has not spoken", () => {
+  test("may not while a guest runs there, may run there, or the operator has not reported", () => {
     expect(judge(buildPairOn("web", { runsOn: "node-a" }))).toEqual(not("node-b"));
     expect(judge(buildPairOn("web", { runsOn: "node-a", isInSync: false }))).toEqual(not("node-b"));
     expect(judge(buildPairOn("web", {}))).toEqual(not());
@@ -129,7 +129,7 @@ describe("a node in maintenance", () => {
     expect(judge(buildPairOn("web", { runsOn: "node-a", uplinkDownOn: "node-b" }))).toEqual(not("node-b", "eth0"));
   });
 
-  test("that is in none is said so", () => {
+  test("is distinguished from a node that is not", () => {
     expect(judge(buildPairOn("web", { runsOn: "node-a" }), {})).toEqual({
       mayBeSwitchedOff: false,
       says: textWith("node-a", "1"),

@@ -1,6 +1,6 @@
 /**
- * The maintenance of a node, judged from the Node, its peers and the GuestPairs: whether it may begin, how far it is, whether the
- * node may be switched off. The mark on the Node asks the operator to empty it, and each pair says when that is done.
+ * Node maintenance, evaluated from the Nodes and GuestPairs: preconditions, progress, and when the node can be powered
+ * off. An annotation on the Node requests the evacuation, and each pair reports its completion.
  */
 import { type Json } from "../../lib/json-merge.ts";
 import { isTrue } from "../../api/conditions.ts";
@@ -25,18 +25,18 @@ export type MaintenanceFacts = {
   readonly pairs: readonly PairLike[];
 };
 
-/** A guest with a side on the node. */
+/** A guest with a side on the node. Printed by `maintenance status -o json`; `resting` means stopped. */
 export type GuestOnNode = {
   /** `NAMESPACE/NAME` of its ProtectedVM. */
   readonly guest: string;
   readonly here: "primary" | "standby" | "resting";
-  /** The node that runs the guest; undefined while no node says so, and when the guest rests. */
+  /** The primary's node; undefined if unknown or if the guest is stopped. */
   readonly runsOn: string | undefined;
   readonly otherNode: string;
   readonly isInSync: boolean;
-  /** What the guest needs before it can do without the node and still be whole. */
+  /** The unmet precondition for removing this node from the guest. */
   readonly lacks: string | undefined;
-  /** What the guest waits for; undefined when the node may be switched off as far as this guest is concerned. */
+  /** The pending step; undefined if this guest does not block powering off the node. */
   readonly awaits: string | undefined;
 };
 
@@ -103,22 +103,22 @@ function findAwaited(
   { primary, isWhole, rests }: Sight,
 ): string | undefined {
   if (primary === name) {
-    return isWhole ? `its hand-over to ${otherNode}` : `its copy on ${otherNode} to be whole`;
+    return isWhole ? `its switchover to ${otherNode}` : `its standby on ${otherNode} to be in sync`;
   }
   if (primary === undefined && !rests) {
-    return "a side that runs it";
+    return "a primary";
   }
   if (!rests && !isOtherReady) {
-    // What that node said last may not be true any more, so the copy on this node may be the only one.
+    // That node's last report may be stale, so the copy on this node may be the only one.
     return `${otherNode} to be Ready, where it runs`;
   }
-  const says = rests ? "the operator" : "the operator, which looks for another place for its standby";
+  const says = rests ? "the operator" : "the operator, which is looking for another node for its standby";
   return isMoving ? says : undefined;
 }
 
 export type SwitchOffVerdict = { readonly mayBeSwitchedOff: boolean; readonly says: string };
 
-/** Judges whether the node can be switched off without taking anything with it that anybody uses. */
+/** Decides whether the node can be powered off without an outage or data loss. */
 export function judgeNode(facts: MaintenanceFacts): SwitchOffVerdict {
   const { name } = facts.node.metadata;
   const guests = listGuestsOn(facts);
@@ -141,7 +141,7 @@ export function judgeNode(facts: MaintenanceFacts): SwitchOffVerdict {
 
 function sayNotBegun(name: string, guests: readonly GuestOnNode[]): string {
   const running = guests.filter(({ here }) => here === "primary").length;
-  return `${name} is not in maintenance; guests with a side there: ${guests.length}, of which run there: ${running}`;
+  return `${name} is not in maintenance; VMs with a replica there: ${guests.length}, primaries: ${running}`;
 }
 
 export type Beginning =
@@ -196,18 +196,17 @@ function sayOther(name: string, other: Node): string {
   const { by, since } = findMaintenance(other) ?? { by: "", since: "" };
   const begun = `${since === "" ? "" : ` since ${since}`}${by === "" ? "" : `, by ${by}`}`;
   return (
-    `${other.metadata.name} is in maintenance${begun}, and without both nodes guests would be lost; end it before ${name} ` +
+    `${other.metadata.name} is in maintenance${begun}, and without both nodes VMs would be lost; end it before ${name} ` +
     `begins: kubectl twinrun maintenance ${other.metadata.name} end`
   );
 }
 
 const sayKept = (name: string, { guest, otherNode }: GuestOnNode): string =>
-  `the only whole copy of ${guest} is on ${name}: wait until ${otherNode} has one (${statusOf(guest)} --watch), or shut the ` +
-  "guest down from inside";
+  `the only complete copy of ${guest} is on ${name}: wait until ${otherNode} has one (${statusOf(guest)} --watch), or shut the ` +
+  "VM down from inside";
 const sayBound = (name: string, { guest, lacks = "" }: GuestOnNode): string =>
-  `${guest} cannot do without ${name}: it has to wait for ${lacks}; see what is wrong: kubectl twinrun doctor`;
-const sayLost = (guest: string): string =>
-  `nobody says which side runs ${guest}: look at it first (${statusOf(guest)})`;
+  `${guest} still needs ${name}: it has to wait for ${lacks}; see what is wrong: kubectl twinrun doctor`;
+const sayLost = (guest: string): string => `the primary of ${guest} is unknown: check it first (${statusOf(guest)})`;
 
 function statusOf(guest: string): string {
   const [namespace = "", name = ""] = guest.split("/");
@@ -222,12 +221,12 @@ function explainBeginning(name: string, guests: readonly GuestOnNode[]): readonl
   const standbys = guests.filter(({ here }) => here === "standby").length;
   return [
     moving.length === 0
-      ? `${name} is cordoned; no guest runs there.`
-      : `${name} is cordoned. Guests that run there leave it, one after the other; clients keep their connections:`,
+      ? `${name} is cordoned; no VM runs there.`
+      : `${name} is cordoned. Its VMs switch over one at a time; clients keep their connections:`,
     ...shown,
     ...(moving.length > SHOWN_MAX ? [`  and ${moving.length - SHOWN_MAX} more`] : []),
-    ...(standbys === 0 ? [] : [`Guests with their standby there: ${standbys}.`]),
-    "A standby gets another node where placement allows one; a guest without is unprotected until the maintenance ends.",
+    ...(standbys === 0 ? [] : [`VMs with their standby there: ${standbys}.`]),
+    "Standbys move to other nodes where placement allows; otherwise the VM is unprotected until the maintenance ends.",
   ];
 }
 
@@ -250,25 +249,25 @@ export function encodeEnd(node: Node): Json {
   };
 }
 
-/** How far the way is until the node may be switched off. */
+/** Progress until the node can be powered off. */
 export function decideEmptied(facts: MaintenanceFacts): WaitStep {
   if (findMaintenance(facts.node) === undefined) {
-    return { tag: "refused", says: "somebody ended the maintenance meanwhile" };
+    return { tag: "refused", says: "another user ended the maintenance" };
   }
   const { mayBeSwitchedOff, says } = judgeNode(facts);
   return { tag: mayBeSwitchedOff ? "done" : "waiting", says };
 }
 
-/** How far the way is until every guest with a side on the node is protected again. */
+/** Progress until every guest with a side on the node is protected again. */
 export function decideWhole(facts: MaintenanceFacts): WaitStep {
   const { name } = facts.node.metadata;
   const guests = listGuestsOn(facts);
   const broken = guests.filter(({ isInSync, here }) => !isInSync && here !== "resting");
   return broken.length === 0
-    ? { tag: "done", says: `${name} works again, and every guest with a side there is protected` }
+    ? { tag: "done", says: `${name} is back in service, and every VM with a replica there is protected` }
     : {
         tag: "waiting",
-        says: `${guests.length - broken.length} of ${guests.length} guests are protected; the next is ${broken[0]?.guest ?? ""}`,
+        says: `${guests.length - broken.length} of ${guests.length} VMs are protected; the next is ${broken[0]?.guest ?? ""}`,
       };
 }
 

@@ -11,7 +11,7 @@ const machineOf = (name: string, isReady: boolean) => {
   return { vm, summary: summarizeProtection(vm) };
 };
 
-test("a node says what its loss would mean", () => {
+test("a node's summary states the impact of its failure", () => {
   const machines = [machineOf("web", true), machineOf("mail", false)];
   expect(summarizeNode(buildNode("node-a"), machines)).toMatchObject({
     isReady: true,

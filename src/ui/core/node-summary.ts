@@ -1,4 +1,4 @@
-/** What a node does for protected VMs, and what would happen if it failed now. */
+/** Node summary: its primaries and standbys, and the impact of its failure. */
 import { isTrue } from "../../api/conditions.ts";
 import { findMaintenance, type Maintenance } from "../../cluster/core/objects/maintenance.ts";
 import { type ShownMachine } from "./protection-summary.ts";
@@ -12,7 +12,7 @@ export type NodeSummary = {
   /** `NAMESPACE/NAME` of the guests that run there, and of those whose standby is there. */
   readonly running: readonly string[];
   readonly standingBy: readonly string[];
-  /** What the loss of the node would mean. */
+  /** The impact of losing the node. */
   readonly sentence: string;
 };
 
@@ -36,12 +36,12 @@ export function summarizeNode(node: Node, machines: readonly ShownMachine[]): No
 
 function sayLoss(runningCount: number, stopping: readonly string[]): string {
   if (runningCount === 0) {
-    return "No guest would stop if it failed now.";
+    return "No VM would stop if it failed now.";
   }
   if (stopping.length === 0) {
-    return `If it fails now, ${runningCount === 1 ? "its guest goes" : `all ${runningCount} guests go`} on elsewhere.`;
+    return `If it fails now, ${runningCount === 1 ? "its VM fails" : `all ${runningCount} VMs fail`} over.`;
   }
   const rest = stopping.length - SHOWN_MAX;
   const names = `${stopping.slice(0, SHOWN_MAX).join(", ")}${rest > 0 ? ` and ${rest} more` : ""}`;
-  return `If it fails now, ${stopping.length} of ${runningCount} guests would stop: ${names}.`;
+  return `If it fails now, ${stopping.length} of ${runningCount} VMs would stop: ${names}.`;
 }

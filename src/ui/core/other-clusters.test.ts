@@ -19,7 +19,7 @@ test("of the contexts of a kubeconfig only those are watched that the user has o
   expect(listWatched("address", ["c0", "c30", "gone"])).toBe("c30");
 });
 
-test("clusters with a session are watched unasked, eight at most, and one that is asked for takes a place", () => {
+test("up to eight clusters with a session are watched automatically, and an opened one takes priority", () => {
   expect(listWatched("token", ["c2"])).toBe("c1 c3 c4 c5 c6 c7 c8 c9");
   expect(listWatched("token", ["c30"])).toBe("c1 c3 c4 c5 c6 c7 c8 c30");
   expect(listOtherClusters(buildClusters("token"), "c0", [])[1]).toEqual({ name: "c2", tag: "signedOut" });

@@ -1,8 +1,8 @@
-/** Which other clusters the list of machines watches, and what it says of each. */
+/** Selection and summaries of the other clusters that the VM list watches. */
 import { type ConsoleClusters } from "../api/console-protocol.ts";
 import { type ShownMachine, type Tone, TONES } from "./protection-summary.ts";
 
-/** Each takes one of the few watches of a tab, and has all its ProtectedVMs sent there. */
+/** Each uses one of a tab's few watches, and streams all its ProtectedVMs. */
 const WATCHED_MAX = 8;
 
 export type OtherCluster = { readonly name: string; readonly tag: "watched" | "unasked" | "signedOut" };
@@ -35,12 +35,12 @@ export function summarizeCluster(machines: readonly ShownMachine[]): { readonly 
   const parts = [
     [count("down"), "down"],
     [count("unknown"), "unknown"],
-    [needy, needy === 1 ? "needs somebody" : "need somebody"],
+    [needy, needy === 1 ? "needs attention" : "need attention"],
     [mending, "not protected yet"],
     [count("off"), "not running"],
     [good, "protected"],
   ] as const;
   const said = parts.filter(([number]) => number > 0).map((part) => part.join(" "));
   const tone = TONES.find((each) => each !== "off" && count(each) > 0) ?? "off";
-  return { tone, says: said.length === 0 ? "No machine is protected" : said.join(", ") };
+  return { tone, says: said.length === 0 ? "No VM is protected" : said.join(", ") };
 }

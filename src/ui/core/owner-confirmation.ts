@@ -1,12 +1,12 @@
-/** What a person is told before a node is made the owner of a guest against the quorum. */
+/** Confirmation prompt for forcing a guest's owner against the quorum. */
 import { listNodes, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
 import { type Question } from "../../lib/confirmation.ts";
 
-/** Why `node` must not own the guest; undefined where only the operator can know an obstacle. */
+/** Returns why `node` must not own the guest. The operator may find further blockers. */
 export function findOwnerObstacle(vm: ShownVm, node: string): string | undefined {
   const { phase, sourceNode = "its node", targetNode } = vm.status?.liveProtection ?? {};
   return node === targetNode && (phase === "Preparing" || phase === "Disks")
-    ? `${node} has no whole copy of ${vm.metadata.name}: the guest has not left its ordinary instance on ${sourceNode}`
+    ? `${node} has no complete copy of ${vm.metadata.name}: the VM has not left its original VMI on ${sourceNode}`
     : undefined;
 }
 
@@ -17,10 +17,10 @@ export function askOwner(vm: ShownVm, node: string): Question {
     .join(", ");
   return {
     explains: [
-      `${node} becomes the owner of ${name}, whatever the quorum's record says, and ${sayWhatRuns(vm, node)}.`,
-      `If the other side${others === "" ? "" : ` (${others})`} runs the guest or comes back with it, TWO GUESTS ARE SEEN BY CLIENTS, and what one of them wrote is lost.`,
+      `${node} becomes the owner of ${name}, overriding the quorum's record, and ${sayWhatRuns(vm, node)}.`,
+      `If the other replica${others === "" ? "" : ` (${others})`} runs the VM or comes back with it, the result is SPLIT BRAIN: clients see two VMs, and the writes of one are lost.`,
     ],
-    asks: `Is the other side of ${name} down for certain?`,
+    asks: `Are you sure that the other replica of ${name} is down?`,
     word: name,
   };
 }
@@ -28,9 +28,9 @@ export function askOwner(vm: ShownVm, node: string): Question {
 function sayWhatRuns({ status }: ShownVm, node: string): string {
   const { phase, sourceNode } = status?.liveProtection ?? {};
   if (phase !== "Switch" && phase !== "Memory") {
-    return "runs the guest from what it has";
+    return "runs the VM from its local state";
   }
   return node === sourceNode
-    ? "the guest goes on there in its ordinary instance, unprotected. If it has run on the other side since the switch began, what it did there is lost"
-    : "goes on with the guest if all of it has arrived there. If not, it has only a copy of the disks, which may lack writes";
+    ? "the VM resumes there in its original VMI, unprotected. If it has run on the target node since the switch began, those changes are lost"
+    : "resumes the VM if its full state has arrived. If not, it has only a copy of the disks, which may be missing writes";
 }

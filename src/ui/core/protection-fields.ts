@@ -1,4 +1,4 @@
-/** The part that all forms have which make a ProtectedVM: its level, its place, its limits and its recovery points. */
+/** Fields shared by all forms that create a ProtectedVM: mode, placement, limits and DR policy. */
 import { type Json } from "../../lib/json-merge.ts";
 import { type FieldErrors, validateCount, validateName, unlessEmpty } from "./form-fields.ts";
 import { parseLabelPairs } from "./new-protection.ts";
@@ -42,7 +42,7 @@ export function findProtectionTroubles(fields: ProtectionFields): FieldErrors {
 function findPlaceTroubles({ place, first, second, labels, sites }: ProtectionFields): FieldErrors {
   switch (place) {
     case "nodes": {
-      const same = first === second ? "must be another node than the one that runs it" : undefined;
+      const same = first === second ? "must differ from the primary node" : undefined;
       return { first: validateName(first), second: validateName(second) ?? same };
     }
     case "labels":
@@ -69,7 +69,7 @@ export function encodePlacement({ place, first, second, labels, sites }: Protect
   }
 }
 
-/** The fields of the spec besides the level and the placement; those with their default are left out. */
+/** The fields of the spec besides the mode and the placement; those with their default are left out. */
 export const encodeOptions = ({ policy, maxAddedLatencyMs, detectionTimeoutMs }: ProtectionFields): Json => ({
   ...(maxAddedLatencyMs === "" ? {} : { checkpoint: { maxAddedLatencyMs: Number(maxAddedLatencyMs) } }),
   ...(detectionTimeoutMs === "" ? {} : { failover: { detectionTimeoutMs: Number(detectionTimeoutMs) } }),

@@ -67,7 +67,7 @@ const cases: readonly (readonly [string, ShownVm, object])[] = [
   ],
 ];
 
-describe("what a person has to know", () => {
+describe("protection summary", () => {
   test.each(cases)("%s", (_name, vm, expected) => {
     expect(summarizeProtection(vm)).toMatchObject(expected);
   });
@@ -75,12 +75,15 @@ describe("what a person has to know", () => {
   test.each([
     ["True", "a second side is made", textWith("web", "node-a")],
     ["False", "the cluster is as the spec wants it", "web runs on node-a alone."],
-  ] as const)("of a guest that runs alone only work under way is told: Reconciling=%s", (status, says, sentence) => {
-    const conditions = [notReady, buildCondition("Reconciling", status, "Any", says)];
-    expect(summarizeProtection(buildShownVm({ conditions, status: { ...without, primary } })).sentence).toEqual(
-      sentence,
-    );
-  });
+  ] as const)(
+    "for a VM without a standby, only work in progress is shown: Reconciling=%s",
+    (status, says, sentence) => {
+      const conditions = [notReady, buildCondition("Reconciling", status, "Any", says)];
+      expect(summarizeProtection(buildShownVm({ conditions, status: { ...without, primary } })).sentence).toEqual(
+        sentence,
+      );
+    },
+  );
 
   test("the worst comes first, and is counted", () => {
     const machines = cases.map(([, vm], index) => {

@@ -1,4 +1,4 @@
-/** What a person has to know about a protected VM, in one word and one sentence. */
+/** Protection summary of a VM: a label and a sentence. */
 import { hasLeft } from "../../api/recovery-return.ts";
 import { writeAge } from "../../lib/age.ts";
 import { writeMigration } from "./live-progress.ts";
@@ -6,9 +6,9 @@ import { findSyncPercent, findVmCondition, type ShownVm } from "../../cluster/co
 import { explainVmState, findVmState } from "./vm-state.ts";
 
 /**
- * `needsYou`: it would not survive a loss, and waits for a person. `mending`: it would not, and becomes whole by itself. `off`: it
- * runs nowhere, on purpose. `good`: it would survive the loss of either node. `down`: it should run, and does not. `unknown`: there
- * is no current report. The worst comes first.
+ * Severities, worst first. "down": should be running, but is not. "unknown": no current report. "needsYou":
+ * unprotected, and needs user action. "mending": unprotected, and recovering automatically. "off": stopped on purpose.
+ * "good": would survive the loss of either node.
  */
 export const TONES = ["down", "unknown", "needsYou", "mending", "off", "good"] as const;
 export type Tone = (typeof TONES)[number];
@@ -17,7 +17,7 @@ export type ProtectionSummary = {
   readonly tone: Tone;
   readonly word: string;
   readonly sentence: string;
-  /** What a person has to do; undefined where it is nothing. */
+  /** The required user action, if any. */
   readonly remedy?: string | undefined;
   /** When the guest entered this state. */
   readonly since: string | undefined;
@@ -29,7 +29,7 @@ export function summarizeProtection(vm: ShownVm): ProtectionSummary {
   const remedy = stalled?.status === "True" ? stalled.message : undefined;
   const common = { since: ready?.lastTransitionTime, remedy };
   if (vm.spec?.recoverFrom?.use === "Test") {
-    // Ready says of a test that it has passed, and not that it would survive anything.
+    // For a test, Ready means passed, not protected.
     return { ...common, tone: "off", word: "Recovery test", sentence: sayTest(vm) };
   }
   return { ...common, ...describeVm(vm, remedy) };
@@ -60,16 +60,16 @@ function describeInactive(vm: ShownVm): (Said & Pick<ProtectionSummary, "since">
   }
 }
 
-/** A guest that has gone back to its former site still has a primary here, which stands still. */
+/** A guest that has failed back still has a paused primary here. */
 function describeLeft(vm: ShownVm): Said | undefined {
   const back = vm.status?.recovery?.return;
-  const word = back?.phase === "Returned" ? "Returned" : "Returning";
+  const word = back?.phase === "Returned" ? "Failed back" : "Failing back";
   return back !== undefined && hasLeft(back)
     ? { tone: "off", word, sentence: toSentence(back.message), remedy: back.obstacle }
     : undefined;
 }
 
-/** Until it has moved, a guest that is protected while it runs has no primary: its ordinary instance runs it. */
+/** During live protection the guest has no primary: it runs in its original VMI. */
 function describeLive(vm: ShownVm, remedy: string | undefined): Said | undefined {
   const { phase, sourceNode, reason } = vm.status?.liveProtection ?? {};
   const runs = sayAlone(vm, sourceNode);
@@ -88,7 +88,7 @@ function describeMigration(vm: ShownVm, runs: string, tone: Tone): Said | undefi
     return undefined;
   }
   return vm.status?.liveProtection?.phase === "Switch"
-    ? { tone, word: "Stands still", sentence: toSentence(says) }
+    ? { tone, word: "Paused", sentence: toSentence(says) }
     : { tone, word: "Not protected yet", sentence: `${runs} ${toSentence(says)}` };
 }
 
@@ -116,19 +116,19 @@ function describeWhole(vm: ShownVm): Said {
   const { name } = vm.metadata;
   const quorum = findVmCondition(vm, "QuorumReachable");
   if (quorum?.status === "False") {
-    const sentence = `${name} runs and has a whole copy, but nothing can take over while the quorum does not answer.`;
-    return { tone: "needsYou", word: "No failover now", sentence, remedy: quorum.message };
+    const sentence = `${name} is running and in sync, but cannot fail over while the quorum is unreachable.`;
+    return { tone: "needsYou", word: "Failover blocked", sentence, remedy: quorum.message };
   }
   const goesOn =
     vm.spec?.mode === "HighAvailability"
-      ? "boots on the other one with every write"
-      : "keeps running and nobody notices";
+      ? "boots on the other one with no disk writes lost"
+      : "keeps running on the other one";
   return { tone: "good", word: "Protected", sentence: `If either node fails now, ${name} ${goesOn}.` };
 }
 
 function describeAbsent(vm: ShownVm, needsYou: boolean): Said {
   const says = findVmCondition(vm, "Ready")?.message ?? "";
-  const sentence = says === "" ? `No node says that it runs ${vm.metadata.name}.` : toSentence(says);
+  const sentence = says === "" ? `No node reports that it runs ${vm.metadata.name}.` : toSentence(says);
   if (needsYou) {
     return { tone: "needsYou", word: "Unprotected", sentence };
   }
@@ -151,10 +151,10 @@ function describeCopy(vm: ShownVm): string {
   }
   const left = vm.status?.resync?.secondsLeft;
   const rest = left === undefined ? "" : `, about ${writeAge(left * 1_000)} left`;
-  return ` A copy is being made on ${node}: ${Math.floor(percent)} %${rest}.`;
+  return ` Resyncing to ${node}: ${Math.floor(percent)} %${rest}.`;
 }
 
-/** Messages of conditions begin small and end without a stop. A name such as node-a stays as it is. */
+/** Capitalizes a condition message and adds a full stop. A leading name such as node-a is left unchanged. */
 export function toSentence(message: string): string {
   const text = message.trim();
   const beginning = /^[a-z]+(?=[\s,:;.]|$)/.test(text) ? text.charAt(0).toUpperCase() : text.charAt(0);
@@ -171,7 +171,7 @@ export function sortMachines(machines: readonly ShownMachine[]): readonly ShownM
   return machines.toSorted((one, other) => ((keys.get(one) ?? "") < (keys.get(other) ?? "") ? -1 : 1));
 }
 
-/** How many VMs are down or unknown, and how many a loss would stop. */
+/** Counts the VMs that are down, unknown or unprotected. */
 export function summarizeMachines(machines: readonly ShownMachine[]): string {
   const count = (...tones: readonly Tone[]): number =>
     machines.filter(({ summary }) => tones.includes(summary.tone)).length;
@@ -181,5 +181,5 @@ export function summarizeMachines(machines: readonly ShownMachine[]): string {
     ...(unknown === 0 ? [] : [`The state of ${unknown} of ${machines.length} is unknown.`]),
     ...(unsafe === 0 ? [] : [`${unsafe} of ${machines.length} would stop if their node failed now.`]),
   ];
-  return sentences.length === 0 ? "All that run survive the loss of any one node." : sentences.join(" ");
+  return sentences.length === 0 ? "All running VMs would survive the loss of any one node." : sentences.join(" ");
 }

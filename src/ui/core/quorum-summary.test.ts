@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { buildCondition, buildShownVm } from "../../../test/fixtures/ui/vm-views.ts";
 import { listQuorumUses } from "./quorum-summary.ts";
 
-test("guests count for the quorum that is in force for them, and one that is not reached comes first", () => {
+test("VMs are grouped by their active quorum, and an unreachable one comes first", () => {
   const quorum = {
     preferred: [{ host: "one.example.org", port: 1 }],
     alternate: [{ host: "::1", port: 2 }],

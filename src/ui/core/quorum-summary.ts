@@ -1,10 +1,10 @@
-/** Which quorums decide for which guests, and whether the guests reach them. */
+/** Quorum summary: guests grouped by their active quorum, with its reachability. */
 import { findVmCondition, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
 
 export type QuorumUse = {
-  /** The addresses of the quorum that is in force; empty for the quorum of the installation. */
+  /** Addresses of the active quorum; empty for the installation's default quorum. */
   readonly addresses: string;
-  /** Whether it is in force because the preferred one was not reached. */
+  /** True if it is active because the preferred quorum was unreachable. */
   readonly isAlternate: boolean;
   readonly guestsCount: number;
   /** The guests that do not reach it, and cannot fail over. */
@@ -20,7 +20,7 @@ function findInForce({ status }: ShownVm): Pick<QuorumUse, "addresses" | "isAlte
   };
 }
 
-/** Those that are not reached come first. A guest counts only while its engines say whether they reach the quorum. */
+/** Unreachable quorums come first. A guest counts only while its engines report reachability. */
 export function listQuorumUses(vms: readonly ShownVm[]): readonly QuorumUse[] {
   const reach = (vm: ShownVm): string => findVmCondition(vm, "QuorumReachable")?.status ?? "Unknown";
   const told = vms.filter((vm) => reach(vm) !== "Unknown");

@@ -14,7 +14,7 @@ const fieldsOf = (verb: string, given: Partial<RecoveryFields> = {}): RecoveryFi
 const parse = (fields: RecoveryFields) =>
   parseProtectedVm({ apiVersion: API_VERSION, kind: "ProtectedVM", ...encodeRecoveryFields(fields) }, "the form");
 
-test("fields that the form does not show for a deed do not reach its ProtectedVM", () => {
+test("fields that the form does not show for an operation do not reach its ProtectedVM", () => {
   const given = { at: "17", uid: "0a1b", policy: "far-away" };
   const test = parse(fieldsOf("what else", given));
   expect([test.metadata.name, test.spec.recoverFrom, test.spec.disasterRecovery]).toEqual([

@@ -1,4 +1,4 @@
-/** The form that brings a guest of another site here. */
+/** Form fields for recovering a guest from another site. */
 import { AT_SAYS, isValidAt } from "../../api/recover-from.ts";
 import { type FieldErrors, validateName } from "./form-fields.ts";
 import { type NewProtectedVm } from "./new-protection.ts";
@@ -25,7 +25,7 @@ export type RecoveryFields = ProtectionFields & OwnFields;
 
 const REASON_LENGTH_MAX = 1_024;
 
-/** What is not known is a test, which harms nothing. */
+/** Defaults to a test, which is harmless. */
 const readDeed = (verb: string): RecoveryDeed => (verb === "start" || verb === "move" ? verb : "test");
 
 /** A guest is recovered in the namespace, and under the name, that it had. */
@@ -44,7 +44,7 @@ export function proposeRecovery({ guest, verb }: Pick<OwnFields, "guest" | "verb
   };
 }
 
-/** A test is not protected, so only its place counts. */
+/** A test is not protected, so only its placement applies. */
 const pickProtection = (fields: RecoveryFields): ProtectionFields => {
   const { mode, policy, maxAddedLatencyMs, detectionTimeoutMs } = proposeProtection([]);
   return fields.verb === "test" ? { ...fields, mode, policy, maxAddedLatencyMs, detectionTimeoutMs } : fields;
@@ -59,7 +59,7 @@ export function findRecoveryTroubles(fields: RecoveryFields): FieldErrors {
     ...findProtectionTroubles(pickProtection(fields)),
     guest: isGuest ? undefined : "must be NAMESPACE/NAME, such as shop/web",
     at: verb === "move" || isValidAt(at) ? undefined : `must be ${AT_SAYS}`,
-    reason: hasReason ? undefined : `must say why the guest is to run here, in ${REASON_LENGTH_MAX} characters at most`,
+    reason: hasReason ? undefined : `must say why the VM is to run here, in ${REASON_LENGTH_MAX} characters at most`,
     namespace: validateName(fields.namespace),
     name: validateName(fields.name),
   };

@@ -1,4 +1,4 @@
-/** What `recovery points` and `recovery report` show, for people and for programs. */
+/** Output of `recovery points` and `recovery report`, as tables and in machine-readable form. */
 import { type ListedPoint } from "../../api/recovery-schemas.ts";
 import {
   findWithinPercent,
@@ -36,7 +36,7 @@ export const listPointColumns = (nowMs: number): readonly Column<ListedPoint>[] 
   },
 ];
 
-/** Flat, so that it fits into a table of a spreadsheet as well. */
+/** Flat, so that it also works as a CSV row. */
 export const encodePoint = ({ number, at, kind, group, bytes, memory, lockedUntil, test }: ListedPoint): CsvRow => ({
   number,
   at,
@@ -54,9 +54,9 @@ export type LatenessRow = {
   readonly vm: ShownVm;
   /** Undefined while the guest never had a point. */
   readonly summary: ObjectiveSummary | undefined;
-  /** The moment that the newest point with frozen file systems shows. */
+  /** Time of the latest application-consistent point. */
   readonly frozenPoint: string | undefined;
-  /** The latest test of any point that the vault has told of. */
+  /** The latest test of any point that the vault has reported. */
   readonly test: Test;
 };
 

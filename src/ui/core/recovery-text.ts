@@ -11,8 +11,8 @@ export const hasPolicy = ({ spec }: ShownVm): boolean => spec?.disasterRecovery 
 export const hasFreshPoint = (vm: ShownVm): boolean => findVmCondition(vm, "RecoveryPointFresh")?.status === "True";
 
 /**
- * Points are listed once a minute, so a guest may have a newer one than the status says. While the points are new enough, the age
- * is the reported one; later there are no newer ones, and it is counted from the newest point.
+ * Points are listed once a minute, so the status may miss the latest one. While the RPO is met, use the reported age;
+ * otherwise compute it from the newest listed point.
  */
 function writePointAge(vm: ShownVm, { newestPoint, ageSeconds }: Recovery, nowMs: number): string | undefined {
   if (newestPoint === undefined) {
@@ -39,9 +39,9 @@ export function listRecoveryFields(vm: ShownVm, nowMs: number): readonly Field[]
   return recovery === undefined
     ? [["Policy", vm.spec?.disasterRecovery?.policyRef.name]]
     : [
-        ["Policy", `${recovery.policy} (a point is no older than ${recovery.objectiveSeconds} s)`],
+        ["Policy", `${recovery.policy} (RPO ${recovery.objectiveSeconds} s)`],
         ...listPointFields(vm, recovery, nowMs),
-        ["Last lapse", writeLapse(recovery.lapses?.[0], nowMs)],
+        ["Last violation", writeLapse(recovery.lapses?.[0], nowMs)],
       ];
 }
 
@@ -54,7 +54,7 @@ function listPointFields(vm: ShownVm, recovery: Recovery, nowMs: number): readon
     ["Not sent yet", backlogBytes === undefined ? undefined : writeSize(backlogBytes)],
     ["Points", points.length === 0 ? undefined : listed],
     ["Frozen points", writeFrozen(recovery, nowMs)],
-    ["Group's points", recovery.notTogether && `not of one moment: ${recovery.notTogether.message}`],
+    ["Group's points", recovery.notTogether && `not simultaneous: ${recovery.notTogether.message}`],
   ];
 }
 
@@ -62,7 +62,7 @@ function listPointFields(vm: ShownVm, recovery: Recovery, nowMs: number): readon
 function writeFrozen({ points = [], notFrozen }: Recovery, nowMs: number): string | undefined {
   const newest = points.find(({ kind }) => kind === "Application");
   const made = newest && `the newest is ${writeAgeOf(newest.at, nowMs)} old`;
-  const failed = notFrozen && `the guest was not frozen ${writeAgeOf(notFrozen.at, nowMs)} ago: ${notFrozen.message}`;
+  const failed = notFrozen && `the VM was not frozen ${writeAgeOf(notFrozen.at, nowMs)} ago: ${notFrozen.message}`;
   return [made, failed].filter((part) => part !== undefined).join("; ") || undefined;
 }
 
@@ -73,7 +73,7 @@ function writeLapse(lapse: NonNullable<Recovery["lapses"]>[number] | undefined, 
   const { from, until, reason } = lapse;
   const lasts =
     until === undefined
-      ? `lasts for ${writeAgeOf(from, nowMs)}`
+      ? `ongoing for ${writeAgeOf(from, nowMs)}`
       : `lasted for ${writeAge(Date.parse(until) - Date.parse(from))}`;
   return `${from} (${reason}), ${lasts}`;
 }

@@ -21,7 +21,7 @@ const moved = buildShownVm({
   status: { ...calmStatus, primary: { node: "node-b", vmi: { namespace: "shop", name: "b" } } },
 });
 
-describe("how far a request is", () => {
+describe("request progress", () => {
   test.each<Partial<RequestSight> & { readonly when: string; readonly step: WaitStep["tag"]; readonly says: Names }>([
     { when: "asked", vm: asking("switchover-to", "node-b"), step: "waiting", says: [] },
     {
@@ -90,7 +90,7 @@ describe("the end of a protection", () => {
   const adopted = buildShownVm({ uid: "1" });
   const owned = buildShownVm({ uid: "1", spec: { virtualMachineTemplate: { spec: { template: { spec: {} } } } } });
 
-  test("a VM that goes on is asked for with yes or no, a guest that ends by its name", () => {
+  test("an adopted VM is confirmed with yes or no, a VM that is deleted by its name", () => {
     expect(encodeFarewell(adopted).word).toBeUndefined();
     expect(encodeFarewell(owned)).toMatchObject({ word: "web" });
     expect(encodeFarewell(owned).explains.join(" ")).toEqual(textWith());
@@ -101,7 +101,7 @@ describe("the end of a protection", () => {
     expect(decideFarewell(undefined, { ...adopted, status: {} }).says).not.toContain("restart");
   });
 
-  test("is told until the object is gone, or another has its name", () => {
+  test("shows progress until the object is gone, or another has its name", () => {
     expect(decideFarewell(adopted, adopted).tag).toBe("waiting");
     expect(decideFarewell(undefined, adopted)).toMatchObject({ tag: "done" });
     expect(decideFarewell(buildShownVm({ uid: "2" }), adopted)).toMatchObject({ tag: "done" });

@@ -1,9 +1,9 @@
-/** How far a request is that was written as an annotation: decided from the object and from events that are new since then. */
+/** Progress of an annotation-based request, derived from the object and from events since the request. */
 import { encodeOverrideRequest, type OverrideRequest, requestAnnotations } from "../../api/requests.ts";
 import { countOccurrences, type KubeEvent } from "../../cluster/core/objects/object-views.ts";
 import { findVmCondition, type ShownVm } from "../../cluster/core/objects/vm-views.ts";
 
-/** How far something is. `says` is shown as it changes. */
+/** Progress of an operation. `says` is shown whenever it changes. */
 export type WaitStep = { readonly tag: "waiting" | "done" | "refused"; readonly says: string };
 
 export type Request =
@@ -17,7 +17,7 @@ export type RequestSight = {
   readonly request: Request;
   /** Events of this ProtectedVM that were not there before the request. */
   readonly newEvents: readonly KubeEvent[];
-  /** How long the annotation has been away. */
+  /** Time since the annotation was removed. */
   readonly goneForMs: number;
 };
 
@@ -50,7 +50,7 @@ const REASONS = {
   clear: { done: "FaultsCleared", refused: "ClearRefused" },
 } as const;
 
-/** The operator takes the annotation away and says why in an event, which may arrive a little later. */
+/** The operator removes the annotation and gives the reason in an event, which may arrive slightly later. */
 const EVENT_GRACE_MS = 15_000;
 
 export function judgeRequest({ vm, request, newEvents, goneForMs }: RequestSight): WaitStep {
@@ -61,21 +61,21 @@ export function judgeRequest({ vm, request, newEvents, goneForMs }: RequestSight
   if (asked !== undefined) {
     return asked === valueOfRequest(request)
       ? { tag: "waiting", says: writeWaiting(vm) }
-      : { tag: "refused", says: `somebody else asked for ${asked} meanwhile` };
+      : { tag: "refused", says: `another user requested ${asked} meanwhile` };
   }
   const reasons = REASONS[request.tag];
   const refusal = newEvents.findLast(({ reason }) => reason === reasons.refused);
   if (refusal !== undefined) {
-    return { tag: "refused", says: `refused by the operator: ${refusal.note ?? "it does not say why"}` };
+    return { tag: "refused", says: `refused by the operator: ${refusal.note ?? "no reason given"}` };
   }
   if (isDone(vm, request) || newEvents.some(({ reason }) => reason === reasons.done)) {
     return { tag: "done", says: writeDone(vm, request) };
   }
   return goneForMs < EVENT_GRACE_MS
-    ? { tag: "waiting", says: "the operator has taken up the request" }
+    ? { tag: "waiting", says: "the operator has accepted the request" }
     : {
         tag: "refused",
-        says: "the operator took the request away and the sides did not change; `kubectl twinrun events` may say why",
+        says: "the operator removed the request, but the roles did not change; `kubectl twinrun events` may show why",
       };
 }
 
@@ -88,7 +88,7 @@ function isDone({ status }: ShownVm, request: Request): boolean {
       return node !== undefined && node !== request.from;
     case "override":
     case "clear":
-      return false; // That the guest runs there, or a component works, proves nothing: it may have before.
+      return false; // The state proves nothing here, because it may have been the same before the request.
   }
 }
 
@@ -101,15 +101,15 @@ function writeWaiting(vm: ShownVm): string {
 
 function writeDone({ status }: ShownVm, request: Request): string {
   if (request.tag === "override") {
-    return `${request.override.node} owns the guest now; it goes on there, or is started there if it has to be`;
+    return `${request.override.node} owns the VM now; it resumes there, or boots if necessary`;
   }
-  return request.tag === "clear" ? "what failed before does not count any more" : writeMoved(status, request);
+  return request.tag === "clear" ? "the faults are cleared" : writeMoved(status, request);
 }
 
 function writeMoved(status: ShownVm["status"], request: Exclude<Request, { tag: "override" | "clear" }>): string {
   const node = status?.primary?.node ?? (request.tag === "switchover" ? request.to : "the other node");
   const durationMs = request.tag === "failover" ? status?.lastFailover?.durationMs : undefined;
-  return `the guest runs on ${node}${durationMs === undefined ? "" : `; it stood still for ${durationMs} ms`}`;
+  return `the VM runs on ${node}${durationMs === undefined ? "" : `; it was paused for ${durationMs} ms`}`;
 }
 
 /** An event is new when it was not there, or has happened again. */

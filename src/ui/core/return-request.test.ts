@@ -13,7 +13,7 @@ const build = (known?: Partial<ReturnStatus>, isAsked = false, use = "Takeover")
     },
   }) as unknown as ShownVm;
 
-test("only a guest that has come from another site returns, and only a return under way is called off", () => {
+test("only a recovered VM can fail back, and only a failback in progress can be cancelled", () => {
   expect(offerReturn(build(undefined, false, "Test")).refused).toEqual(textWith());
   expect(offerReturn(build()).refused).toBeUndefined();
   expect(offerCallOff(build()).refused).toEqual(textWith("web"));
@@ -21,7 +21,7 @@ test("only a guest that has come from another site returns, and only a return un
   expect(offerCallOff(build({ phase: "Finishing" }, true)).refused).toBeUndefined();
 });
 
-test("a return is followed past one that was called off before, and through obstacles that may pass", () => {
+test("following a failback ignores an earlier cancelled one, and waits through transient blockers", () => {
   const earlier = build({ phase: "CalledOff" });
   const { judge } = offerReturn(earlier);
   expect(judge(earlier).tag).toBe("waiting");
@@ -34,7 +34,7 @@ test("a return is followed past one that was called off before, and through obst
   expect(judge(build({ id: "b", phase: "Returned" }, true)).tag).toBe("done");
 });
 
-test("a call-off that comes too late is refused", () => {
+test("a cancellation that comes too late is refused", () => {
   const { judge } = offerCallOff(build({ phase: "Finishing" }, true));
   expect(["Finishing", "CalledOff", "Returned"].map((phase) => judge(build({ phase } as ReturnStatus)).tag)).toEqual([
     "waiting",
@@ -43,7 +43,7 @@ test("a call-off that comes too late is refused", () => {
   ]);
 });
 
-test("a guest with a DRPolicy is not asked to return, but its return is followed", () => {
+test("a VM with a DRPolicy cannot start a failback, but an existing one is followed", () => {
   const withPolicy = (vm: ShownVm): ShownVm => ({
     ...vm,
     spec: { ...vm.spec, disasterRecovery: { policyRef: { name: "far" } } },

@@ -1,4 +1,4 @@
-/** Sending a recovered guest back to its former site, and calling that off: what is asked before, and how far it is. */
+/** Failback of a recovered guest and its cancellation: confirmation prompts and progress. */
 import { RECOVERY_ASKED_BY_ANNOTATION } from "../../api/recover-from.ts";
 import { hasLeft, RETURN_ANNOTATION, type ReturnStatus } from "../../api/recovery-return.ts";
 import { type Json } from "../../lib/json-merge.ts";
@@ -11,7 +11,7 @@ export const findReturnStatus = ({ status }: ShownVm): ReturnStatus | undefined 
 
 export const isReturnAsked = ({ metadata }: ShownVm): boolean => metadata.annotations?.[RETURN_ANNOTATION] === "true";
 
-const siteOf = ({ status }: ShownVm): string => status?.recovery?.site ?? "its former site";
+const siteOf = ({ status }: ShownVm): string => status?.recovery?.site ?? "its source site";
 
 const encodeAnnotations = ({ metadata }: ShownVm, annotations: Json): Json => ({
   metadata: { uid: metadata.uid, annotations },
@@ -26,11 +26,11 @@ export function offerReturn(vm: ShownVm, asker?: string): GuestChange {
     refused: explainNoReturn(vm) ?? explainPolicy(vm),
     question: {
       explains: [
-        `${name} runs on here while ${site} gets what it has written since it came. Only the difference crosses the line.`,
-        `Then it stands still, the rest follows, and it boots at ${site}. Its clients lose their connections, and no write.`,
-        `The disks at ${site} are written over: what the guest wrote there and never sent to the vault is lost.`,
+        `${name} keeps running here while its changes are copied to ${site}. Only the changes cross the WAN link.`,
+        `Then it is paused, the rest is copied, and it boots at ${site}. Clients lose their connections, but no writes are lost.`,
+        `The disks at ${site} are overwritten: data that the VM wrote there and never sent to the vault is lost.`,
       ],
-      asks: `Return ${name} to ${site}?`,
+      asks: `Fail back ${name} to ${site}?`,
       word: name,
     },
     patch: encodeAnnotations(vm, {
@@ -43,24 +43,24 @@ export function offerReturn(vm: ShownVm, asker?: string): GuestChange {
 
 function explainNoReturn({ metadata: { name, deletionTimestamp }, spec, status }: ShownVm): string | undefined {
   if (spec?.recoverFrom?.use !== "Takeover") {
-    return `${name} has not come from another site: only a guest of recovery start or recovery move returns`;
+    return `${name} has not come from another site: only a VM created by recovery start or recovery move can fail back`;
   }
   if (deletionTimestamp !== undefined) {
     return `${name} is being deleted`;
   }
   return status?.recovery?.completedAt === undefined
-    ? `${name} is still on its way here: wait until it runs`
+    ? `${name} is still being recovered: wait until it runs`
     : undefined;
 }
 
-/** A return that was asked for already can still be followed. */
+/** A failback that was already requested can still be followed. */
 const explainPolicy = (vm: ShownVm): string | undefined =>
   vm.spec?.disasterRecovery === undefined || isReturnAsked(vm)
     ? undefined
-    : `${vm.metadata.name} has a DRPolicy, whose vault would go unheard during a return: see that the guest was not ` +
-      "started there, and take spec.disasterRecovery away";
+    : `${vm.metadata.name} has a DRPolicy, whose vault is not monitored during a failback: check that the VM was not ` +
+      "started there, and remove spec.disasterRecovery";
 
-/** `earlier` is the id of a return that was called off before this one was asked for. */
+/** `earlier` is the id of a previous, cancelled failback. */
 function judgeReturn(now: ShownVm, earlier: string | undefined): WaitStep {
   const known = findReturnStatus(now);
   if (known === undefined || known.id === earlier) {
@@ -71,7 +71,7 @@ function judgeReturn(now: ShownVm, earlier: string | undefined): WaitStep {
     return { tag: "done", says };
   }
   if (known.phase === "Asked" && known.obstacle !== undefined) {
-    return { tag: "refused", says: `${known.obstacle}; the request stays until you call it off` };
+    return { tag: "refused", says: `${known.obstacle}; the request stays pending until you cancel it` };
   }
   return { tag: known.phase === "CalledOff" && !isReturnAsked(now) ? "refused" : "waiting", says };
 }
@@ -81,15 +81,15 @@ export function offerCallOff(vm: ShownVm): GuestChange {
   const site = siteOf(vm);
   const known = findReturnStatus(vm);
   const isUnderWay = isReturnAsked(vm) || (known !== undefined && known.phase !== "CalledOff");
-  const refused = isUnderWay ? undefined : `no return of ${name} is under way`;
+  const refused = isUnderWay ? undefined : `no failback of ${name} is in progress`;
   return {
     refused: known?.phase === "Returned" ? sayTooLate(vm) : refused,
     question: {
       explains: [
-        `${name} ${hasLeft(known) ? "goes on here where it stood still" : "stays here"}, unless ${site} has all of it by now.`,
-        `The disks at ${site} may hold a part of the return, so the guest can run there only after another one.`,
+        `${name} ${hasLeft(known) ? "resumes here" : "stays here"}, unless ${site} already has all its data.`,
+        `The disks at ${site} may be partly overwritten, so the VM can run there only after another failback.`,
       ],
-      asks: `Call the return of ${name} off?`,
+      asks: `Cancel the failback of ${name}?`,
     },
     patch: encodeAnnotations(vm, { [RETURN_ANNOTATION]: null }),
     judge: judgeCallOff,
@@ -97,7 +97,7 @@ export function offerCallOff(vm: ShownVm): GuestChange {
 }
 
 const sayTooLate = (vm: ShownVm): string =>
-  `${vm.metadata.name} has returned to ${siteOf(vm)} already: to have it here again, delete what is left of it, and move it`;
+  `${vm.metadata.name} has already failed back to ${siteOf(vm)}: to run it here again, delete the local copy and move it`;
 
 function judgeCallOff(now: ShownVm): WaitStep {
   const known = findReturnStatus(now);
@@ -105,16 +105,16 @@ function judgeCallOff(now: ShownVm): WaitStep {
     return { tag: "refused", says: sayTooLate(now) };
   }
   return !isReturnAsked(now) && (known === undefined || known.phase === "CalledOff")
-    ? { tag: "done", says: known?.message ?? "the return is called off" }
-    : { tag: "waiting", says: known?.obstacle ?? "waiting for the vault to call the return off" };
+    ? { tag: "done", says: known?.message ?? "the failback is cancelled" }
+    : { tag: "waiting", says: known?.obstacle ?? "waiting for the vault to cancel the failback" };
 }
 
 function sayReturn({ message, obstacle, crossedBytes = 0 }: ReturnStatus): string {
-  const crossed = crossedBytes === 0 ? "" : ` (${writeSize(crossedBytes)} have crossed the line)`;
+  const crossed = crossedBytes === 0 ? "" : ` (${writeSize(crossedBytes)} transferred)`;
   return `${message}${crossed}${obstacle === undefined ? "" : `; ${obstacle}`}`;
 }
 
-/** The fields of `describe`; none where no return was ever asked for. */
+/** Lists the fields of `describe`; empty if no failback was ever requested. */
 export function listReturnFields(vm: ShownVm): readonly (readonly [name: string, value: string | undefined])[] {
   const known = findReturnStatus(vm);
   return known === undefined
@@ -122,7 +122,7 @@ export function listReturnFields(vm: ShownVm): readonly (readonly [name: string,
     : [
         ["Step", `${known.phase}: ${known.message}`],
         ["Waits for", known.obstacle],
-        ["Asked for", known.since],
-        ["Over the line", known.crossedBytes === undefined ? undefined : writeSize(known.crossedBytes)],
+        ["Requested", known.since],
+        ["Transferred", known.crossedBytes === undefined ? undefined : writeSize(known.crossedBytes)],
       ];
 }

@@ -1,4 +1,4 @@
-/** The service map: who depends on whom by `spec.monitoring.dependsOn`, and how soon each dependency answers. */
+/** Service map: the dependency graph from `spec.monitoring.dependsOn`, with latencies. */
 import { type DependencyStatus } from "../../api/monitoring-status.ts";
 import { toSentence } from "./protection-summary.ts";
 import {
@@ -35,11 +35,11 @@ export const mapKeyOfVm = (vm: ShownVm): string => mapKeyOf(nameVm(vm));
 
 export type MapSight = {
   readonly nowMs: number;
-  /** Whether all ProtectedVMs of their namespaces are given, so that one that is not among them does not exist. */
+  /** True if all ProtectedVMs of the namespaces are given, so an absent one does not exist. */
   readonly isComplete: boolean;
 };
 
-/** Has the guests that depend on something, and all that they depend on. */
+/** Includes the guests that have dependencies, and those dependencies. */
 export function buildServiceMap(vms: readonly ShownVm[], sight: MapSight): ServiceMap {
   const asked = new Map(vms.map((vm) => [vm, listDependencies(vm, sight)]));
   const nodes = new Map([...asked.values()].flat().map((node) => [node.key, node]));
@@ -59,7 +59,7 @@ export function buildServiceMap(vms: readonly ShownVm[], sight: MapSight): Servi
   );
 }
 
-/** Each dependency once, as the guest's own status tells of it. */
+/** Lists each dependency once, as reported in the guest's status. */
 function listDependencies(vm: ShownVm, { nowMs, isComplete }: MapSight): readonly MapNode[] {
   const { namespace } = nameVm(vm);
   const told = vm.status?.monitoring?.dependencies ?? [];
@@ -90,13 +90,13 @@ export type MapRow = {
   readonly from: { readonly node: MapNode; readonly latencyMs: number | undefined } | undefined;
   /** For each level below the top, whether the row's branch is the last one there. */
   readonly lasts: readonly boolean[];
-  /** Why the node's own dependencies do not follow: it is among those that lead here, or it was shown before. */
+  /** The reason why the node is not expanded: it is its own ancestor, or was shown earlier. */
   readonly repeats: "cycle" | "above" | undefined;
 };
 
 /**
- * The map as trees, in which each edge stands once. They begin at `top`, or else at whatever nothing depends on, and then at
- * the worst node of each cycle that is left.
+ * Flattens the map into trees that contain each edge once. The root is `top`; without it, the roots are the nodes
+ * without callers, then the worst node of each remaining cycle.
  */
 export function listMapRows(map: ServiceMap, top?: string): readonly MapRow[] {
   const rows: MapRow[] = [];
@@ -128,7 +128,7 @@ export function listMapRows(map: ServiceMap, top?: string): readonly MapRow[] {
   return rows;
 }
 
-/** What a row has to say beside the state of its node. */
+/** Formats the note next to a node's state. */
 export function sayMapNote({ node, repeats }: MapRow): string {
   if (repeats !== undefined) {
     return repeats === "cycle" ? "This closes a cycle." : "Its dependencies are shown above.";

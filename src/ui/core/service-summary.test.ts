@@ -10,7 +10,7 @@ test.each([
   { latencyMs: 45, word: textWith() },
   { latencyMs: 18, word: "Recovering" },
 ])(
-  "a slowdown that lasts, with $latencyMs ms instead of 21 and within the objective, has its label",
+  "a slowdown that lasts, with $latencyMs ms instead of 21 and within the SLO, has its label",
   ({ latencyMs, word }) => {
     const { spec, status } = buildMonitoredShop(nowMs)["orders-db"];
     const probes = [{ name: "db", state: "Met", latencyMs, healthyMs: 21 }];

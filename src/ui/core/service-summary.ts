@@ -1,5 +1,5 @@
 /**
- * How the services of a protected VM answer, in one word and one sentence. This says nothing about protection: a slow guest may be
+ * Service health of a protected VM, as a label and a sentence. Independent of protection: a slow guest may be
  * protected, and an unprotected one fast.
  */
 import { type ProbeStatus, type Slowdown } from "../../api/monitoring-status.ts";
@@ -11,8 +11,8 @@ import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
 import { readOutageMessage } from "../../cluster/core/objects/operator-outage.ts";
 
 /**
- * The worst first. `Slower`: slower than usual, but within its objectives. `Stale`: the figures are too old to say anything of now.
- * `Missing` and `NoProbes` are said of what another guest depends on.
+ * Worst first. `Slower`: slower than usual, but within its SLOs. `Stale`: the metrics are out of date. `Missing` and
+ * `NoProbes` apply to dependencies.
  */
 const SERVICE_WORDS = {
   Failing: { tone: "needsYou", word: "Failing" },
@@ -44,7 +44,7 @@ export function findLastingSlowdown({ status }: ShownVm): Slowdown | undefined {
   return slowdown?.until === undefined ? slowdown : undefined;
 }
 
-/** The status of a guest whose figures do not move is written only every few minutes, so a lesser age proves nothing. */
+/** While metrics are steady the status is written only every few minutes, so a lower age proves nothing. */
 const STALE_AFTER_MS = 15 * 60_000;
 
 export const hasStaleProbes = (vm: ShownVm, nowMs: number): boolean =>
@@ -60,8 +60,8 @@ export function summarizeService(vm: ShownVm, nowMs: number): ServiceSummary {
     return found;
   }
   const age = writeAgeOf(vm.status?.monitoring?.at, nowMs);
-  const then = `The figures of ${vm.metadata.name} are ${age} old, and said then: ${found.word.toLowerCase()}.`;
-  return describeService("Stale", `${then} See whether the operator runs: kubectl twinrun doctor.`);
+  const then = `The metrics of ${vm.metadata.name} are ${age} old; last known state: ${found.word.toLowerCase()}.`;
+  return describeService("Stale", `${then} Check that the operator is running: kubectl twinrun doctor.`);
 }
 
 /** A slowdown ends only when the probe has been quick for a while, and meanwhile its latency must not be called slower than usual. */
@@ -93,7 +93,7 @@ export function rankServices(vms: readonly ShownVm[], nowMs: number): readonly S
     .sort((one, other) => (key(one) < key(other) ? -1 : 1));
 }
 
-/** The probe that says most about the guest: the one of its slowdown, else the worst, and among equals the slowest. */
+/** The most relevant probe: the one of its slowdown, else the worst, and among equals the slowest. */
 export function findWorstProbe(vm: ShownVm): ProbeStatus | undefined {
   const slowed = findLastingSlowdown(vm)?.probe;
   const rank = ({ name, state }: ProbeStatus): number =>
@@ -103,7 +103,7 @@ export function findWorstProbe(vm: ShownVm): ProbeStatus | undefined {
   )[0];
 }
 
-/** One sentence about all of them. */
+/** Counts the services by state. */
 export function summarizeServices(services: readonly ShownService[]): string {
   const count = (...states: readonly ServiceState[]): number =>
     services.filter(({ summary }) => states.includes(summary.state)).length;
@@ -114,10 +114,10 @@ export function summarizeServices(services: readonly ShownService[]): string {
     [count("Met"), "in time"],
   ] as const;
   const parts = counts.filter(([some]) => some > 0).map(([some, says]) => `${some} ${says}`);
-  return parts.length === 0 ? "No machine has probes." : `${parts.join(", ")}.`;
+  return parts.length === 0 ? "No VM has probes." : `${parts.join(", ")}.`;
 }
 
-/** What to add to a ProtectedVM that has no probes. */
+/** Example for a ProtectedVM without probes. */
 export const FIRST_PROBE = {
   says: "Add a probe to the ProtectedVM, with the port and the protocol of its service (tcp, tls, http, https, postgres or redis):",
   lines: [

@@ -67,7 +67,7 @@ export function listShownProbes(vm: ShownVm, nowMs: number): readonly ShownProbe
   });
 }
 
-/** What is wrong with each probe, as far as `said` does not tell it already. */
+/** Lists the probes' problems that `said` does not already mention. */
 export const listProbeTroubles = (probes: readonly ShownProbe[], said: string): readonly string[] =>
   probes
     .filter(({ summary }) => !said.includes(summary.sentence))
@@ -97,7 +97,7 @@ export const dependencyColumns: readonly Column<MapRow>[] = [
   { head: "NOTE", cell: (row) => (row.repeats === "above" ? "" : sayMapNote(row)) || NONE },
 ];
 
-/** For programs: the findings without the days of usage. */
+/** Machine-readable findings, without the daily usage. */
 export function encodeService({ vm: { metadata, status }, summary }: ShownService): unknown {
   const { at, probes = [], slowdown, dependencies } = status?.monitoring ?? {};
   const { state, sentence: says } = summary;

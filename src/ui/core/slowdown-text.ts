@@ -1,4 +1,4 @@
-/** A slowdown as people read it: where the time goes, what is not known, and what to do. */
+/** Slowdown texts: latency breakdown, unmeasured layers and remedy. */
 import { type Layer, type Slowdown } from "../../api/monitoring-status.ts";
 import { writeAge, writeAgeOf } from "../../lib/age.ts";
 import { round } from "../../lib/round.ts";
@@ -7,12 +7,12 @@ import { type DescribedField } from "./described-fields.ts";
 import { toSentence } from "./protection-summary.ts";
 
 const LAYER_WORDS: Readonly<Partial<Record<string, string>>> = {
-  ClientLink: "line to the clients",
+  ClientLink: "client network",
   Dependency: "dependency",
-  GuestLoad: "guest's own load",
-  GuestMemory: "guest's changed memory",
-  ProcessorLimit: "guest's processor limit",
-  NodeProcessor: "node's processors",
+  GuestLoad: "VM's own load",
+  GuestMemory: "VM's dirty memory",
+  ProcessorLimit: "VM's CPU limit",
+  NodeProcessor: "node's CPUs",
   Engine: "engine",
   Disk: "disk",
   StandbyDisk: "standby's disk",
@@ -28,7 +28,7 @@ export const sayCauses = ({ causes }: Slowdown): string =>
 
 export type ShownShare = {
   readonly says: string;
-  /** Which one it is; empty if there is only one. */
+  /** The affected instance of the layer; empty if there is only one. */
   readonly subject: string;
   readonly ms: number;
   /** Its part of all shares, from 0 to 1. */
@@ -36,7 +36,7 @@ export type ShownShare = {
   readonly role: "cause" | "other" | "unexplained";
 };
 
-/** The largest first, and the unexplained rest last, even if it is nothing. */
+/** The largest first, and the unexplained rest last, even if it is zero. */
 export function listShownShares({ shares, causes, unexplainedMs }: Slowdown): readonly ShownShare[] {
   const wholeMs = shares.reduce((sum, { ms }) => sum + ms, unexplainedMs);
   const partOf = (ms: number): number => (wholeMs > 0 ? ms / wholeMs : 0);

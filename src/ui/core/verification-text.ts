@@ -8,12 +8,12 @@ type Outcome = NonNullable<VerificationStatus["last"]>;
 export function writeOutcome({ comparedBytes, differingBytes, leftBytes, unknownBytes, epoch }: Outcome): string {
   const compared = `${writeSize(comparedBytes)} compared up to checkpoint ${epoch}`;
   const unknown =
-    unknownBytes === 0 ? "" : `; ${writeSize(unknownBytes)} could not be judged, for the guest always wrote there`;
+    unknownBytes === 0 ? "" : `; ${writeSize(unknownBytes)} could not be compared, because the VM kept writing there`;
   if (differingBytes === 0) {
     return `equal: ${compared}${unknown}`;
   }
   const left =
-    leftBytes === 0 ? "copied again and equal since" : `copied again, and ${writeSize(leftBytes)} differ still`;
+    leftBytes === 0 ? "copied again and equal since" : `copied again, and ${writeSize(leftBytes)} still differ`;
   return `DIFFERED: ${writeSize(differingBytes)} of ${compared}; ${left}${unknown}`;
 }
 
@@ -34,7 +34,7 @@ export function listVerificationFields(
 ): readonly (readonly [name: string, value: string | undefined])[] {
   const { percent, last, refusal } = verification ?? {};
   return [
-    ["Under way", percent === undefined ? undefined : `${Math.floor(percent)}%`],
+    ["In progress", percent === undefined ? undefined : `${Math.floor(percent)}%`],
     ["Last", last && `${last.at} (${writeAgeOf(last.at, nowMs)} ago)`],
     ["Result", last && writeOutcome(last)],
     ["Not done", refusal && `${refusal.at} (${writeAgeOf(refusal.at, nowMs)} ago): ${refusal.message}`],

@@ -17,7 +17,7 @@ const last = {
 };
 const earlier = { ...last, asked: "before" };
 
-describe("what comes of a verification", () => {
+describe("verification result", () => {
   test.each<{
     when: string;
     verification?: VerificationStatus;
@@ -59,7 +59,7 @@ describe("what comes of a verification", () => {
     expect(step).toEqual({ tag, says: textWith(says) });
   });
 
-  test("a ProtectedVM that is gone has no answer", () => {
+  test("a deleted ProtectedVM has no result", () => {
     expect(decideVerification(undefined, { asked, node: "node-a" }).tag).toBe("refused");
   });
 });

@@ -1,4 +1,4 @@
-/** A comparison of a standby with its guest: whether it can be asked for, the patch that asks, and how far it is. */
+/** Verification request: preconditions, patch and progress. */
 import { VERIFY_ANNOTATION } from "../../api/requests.ts";
 import { type VerificationStatus } from "../../api/verification.ts";
 import { type Json } from "../../lib/json-merge.ts";
@@ -9,19 +9,19 @@ import { writeOutcome } from "./verification-text.ts";
 import { type Question } from "../../lib/confirmation.ts";
 
 export const ONLY_DISKS_COMPARED =
-  "in HighAvailability the standby has the guest's disks and not its memory: the disks are compared";
+  "in HighAvailability the standby has the VM's disks and not its memory: the disks are compared";
 
 export const askVerify = ({ metadata, spec }: ShownVm): Question => ({
   explains: [
     spec?.mode === "HighAvailability"
       ? toSentence(ONLY_DISKS_COMPARED)
-      : "Hashes of all memory and disks are compared between both sides.",
-    "The guest runs on and stays protected. What differs is copied again at once.",
+      : "Hashes of all memory and disks are compared between both replicas.",
+    "The VM keeps running and stays protected. Differences are recopied immediately.",
   ],
-  asks: `Compare the standby of ${metadata.name} with the guest?`,
+  asks: `Compare the standby of ${metadata.name} with the primary?`,
 });
 
-/** `asked` tells this request from every other, such as the time. */
+/** `asked` is a unique value, such as a timestamp. */
 export const encodeVerify = ({ metadata }: ShownVm, asked: string): Json => ({
   metadata: { uid: metadata.uid, annotations: { [VERIFY_ANNOTATION]: asked } },
 });
@@ -30,14 +30,14 @@ export type VerifyOutcome = NonNullable<VerificationStatus["last"]>;
 
 export const hasDiffered = (last: VerifyOutcome | undefined): boolean => last !== undefined && last.differingBytes > 0;
 
-/** Why nothing can be compared now; undefined: it can. */
+/** Returns why a verification is not possible now, if so. */
 export function explainObstacle(vm: ShownVm): string | undefined {
   const inSync = findVmCondition(vm, "InSync");
   if (inSync?.status === "True") {
     return undefined;
   }
-  const why = findVmCondition(vm, "Ready")?.message ?? inSync?.message ?? "nobody has reported yet";
-  return `it has no standby in sync (${why}); ask again once \`kubectl twinrun status\` says that it is`;
+  const why = findVmCondition(vm, "Ready")?.message ?? inSync?.message ?? "no agent has reported yet";
+  return `it has no standby in sync (${why}); retry when \`kubectl twinrun status\` shows one`;
 }
 
 /** `asked` is what the annotation was set to, `node` where the guest ran then. */
@@ -58,17 +58,17 @@ export function decideVerification(vm: ShownVm | undefined, request: Asked): Wai
   return overtaken === undefined ? { tag: "waiting", says: sayProgress(percent) } : { tag: "refused", says: overtaken };
 }
 
-/** Why nobody will answer any more; undefined: somebody may. */
+/** Returns why the request will never get a result, if so. */
 function sayOvertaken({ metadata, status }: ShownVm, { asked, node }: Asked): string | undefined {
   if (metadata.annotations?.[VERIFY_ANNOTATION] !== asked) {
-    return "somebody else asked for a verification meanwhile; describe shows what comes of it";
+    return "another user requested a verification meanwhile; describe shows its result";
   }
   const runsOn = status?.primary?.node;
-  return runsOn === undefined || runsOn === node ? undefined : `the guest went over to ${runsOn} meanwhile: ask again`;
+  return runsOn === undefined || runsOn === node ? undefined : `the VM moved to ${runsOn} meanwhile: try again`;
 }
 
 const sayProgress = (percent: number | undefined): string =>
-  percent === undefined ? "waiting for the side that runs the guest" : `${Math.floor(percent)}% compared`;
+  percent === undefined ? "waiting for the primary" : `${Math.floor(percent)}% compared`;
 
 const sayDone = (name: string, last: VerifyOutcome): string =>
   hasDiffered(last) ? `${writeOutcome(last)}; see: kubectl twinrun faults ${name}` : writeOutcome(last);

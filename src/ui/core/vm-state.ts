@@ -36,7 +36,7 @@ function inferRunningReason(vm: ShownVm): string | undefined {
   return reason === "Stalled" && vm.status?.term !== undefined ? "Down" : undefined;
 }
 
-/** Why the VM is Down, Stopped or Unknown. */
+/** Explains why the VM is Down, Stopped or Unknown. */
 export const explainVmState = (vm: ShownVm): string =>
   (findVmCondition(vm, "Running") ?? findVmCondition(vm, "Ready"))?.message ??
   "the operator has not written a status yet";
