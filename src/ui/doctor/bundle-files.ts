@@ -5,7 +5,7 @@ import { type KubeObject } from "../../platform/kube/kube-object.ts";
 import { encodeOutput } from "../../platform/kube/object-text.ts";
 import { redactObject, redactText } from "./redaction.ts";
 
-/** Objects of one kind, or why they are not there. */
+/** Objects of one kind, or why they are missing. */
 export type Collected = {
   readonly plural: string;
   readonly objects: readonly KubeObject[];
@@ -16,13 +16,13 @@ export type CollectedLog = {
   readonly namespace: string;
   readonly pod: string;
   readonly container: string;
-  /** Whether the log is from the container's previous run. */
+  /** True if the log is from the container's previous run. */
   readonly previous: boolean;
   readonly text: string;
 };
 
 export type Bundle = {
-  /** The folder that all is in. */
+  /** The top-level directory. */
   readonly root: string;
   readonly madeAt: string;
   readonly ownVersion: string;
@@ -32,11 +32,11 @@ export type Bundle = {
   readonly doctor: { readonly text: string; readonly report: unknown };
   /** The output of `faults -o wide`. */
   readonly faults: string;
-  /** What could not be read, besides `missing` above. */
+  /** Read errors other than `missing` above. */
   readonly troubles: readonly string[];
 };
 
-/** Everything redacted; the first file says what is in it and what is not. */
+/** Redacts everything. The first file lists what is included and what is missing. */
 export function listBundleFiles(bundle: Bundle): SupportBundle["files"] {
   const { root, collected, logs, doctor, faults } = bundle;
   const objects = collected.flatMap(({ plural, objects: all }) =>
@@ -64,17 +64,17 @@ const nameFile = ({ metadata }: KubeObject): string =>
 
 function writeContents({ madeAt, ownVersion, collected, logs, troubles }: Bundle): string {
   const counts = collected.map(({ plural, objects, missing }) =>
-    missing === undefined ? `  ${plural}: ${objects.length}` : `  ${plural}: not there (${redactText(missing)})`,
+    missing === undefined ? `  ${plural}: ${objects.length}` : `  ${plural}: unavailable (${redactText(missing)})`,
   );
   const lines = [
     "Support bundle of Twinrun",
-    `made ${madeAt} by Twinrun ${ownVersion}`,
+    `created ${madeAt} by Twinrun ${ownVersion}`,
     "",
-    "Secrets were not read. Passwords, tokens, keys, cloud-init, and the environment of containers were taken out, as far as",
-    "they can be told by their names and forms. Look through it before you send it.",
+    "Secrets were not read. Passwords, tokens, keys, cloud-init, and the environment of containers were removed, as far as",
+    "they can be recognized by name or format. Review the bundle before you share it.",
     "",
     "doctor.txt, doctor.json   what doctor found",
-    "faults.txt                what failed of the protected VMs",
+    "faults.txt                faults of the protected VMs",
     "objects/KIND/             objects as the API server has them",
     `logs/                     ${logs.length} logs of containers`,
     "",
@@ -82,7 +82,7 @@ function writeContents({ madeAt, ownVersion, collected, logs, troubles }: Bundle
     ...counts,
     ...(troubles.length === 0
       ? []
-      : ["", "could not be had:", ...troubles.map((trouble) => `  ${redactText(trouble)}`)]),
+      : ["", "could not be collected:", ...troubles.map((trouble) => `  ${redactText(trouble)}`)]),
   ];
   return `${lines.join("\n")}\n`;
 }

@@ -1,4 +1,4 @@
-/** What doctor must not complain about. */
+/** False positives that doctor must avoid. */
 import { expect, test } from "@jest/globals";
 import { buildReportedSide } from "../../../test/fixtures/api/guest-pair-rows.ts";
 import { buildPairOn } from "../../../test/fixtures/cluster/pairs-on.ts";

@@ -1,4 +1,4 @@
-/** The examinations that the command line and the web console offer: of everything, and of a protection before it is made. */
+/** Runs doctor's checks for the CLI and the console: all of them, or those for a draft ProtectedVM. */
 import { checkCluster } from "./core/cluster-checks.ts";
 import { type ClusterFacts } from "./core/facts.ts";
 import { cannotTell, type FindingGroup, note } from "./core/findings.ts";
@@ -12,7 +12,7 @@ import { readGuestFacts } from "./read-facts.ts";
 import { readOperatorOutage } from "../../cluster/informers/operator-health.ts";
 import { maskVm } from "../../cluster/core/objects/operator-outage.ts";
 
-/** So many VMs are read at the same time: enough for a large cluster, and little for its API server. */
+/** VMs read in parallel: enough for a large cluster, without loading its API server. */
 const AT_ONCE = 8;
 
 /** All findings: of the cluster, of each node and DRPolicy, and of each of `vms`. */
@@ -48,7 +48,7 @@ export async function examine(
     : groups;
 }
 
-/** The findings about a ProtectedVM that is not made yet; of the cluster only what must be mended. */
+/** Checks a ProtectedVM before it is created. Of the cluster's findings, only failures are included. */
 export async function examineDraft(
   inquiry: Inquiry,
   facts: ClusterFacts,

@@ -7,7 +7,7 @@ import { GUEST_LABEL, vmiAnnotations } from "../../api/vmi-contract.ts";
 import { kinds, listObjects } from "../../platform/kube/cluster-reading.ts";
 import { type Inquiry } from "./inquiry.ts";
 
-/** Namespaces that may not be read are left out: a tenant sees those of the own namespace. */
+/** Skips namespaces that cannot be read, so a tenant sees only its own. */
 export async function listEvents(inquiry: Inquiry, vms: readonly ShownVm[]): Promise<readonly KubeEvent[]> {
   const subjects = listEventSubjects(vms, inquiry.systemNamespace);
   const own = new Set(vms.map(({ metadata }) => metadata.namespace ?? ""));
@@ -21,6 +21,6 @@ export async function listEvents(inquiry: Inquiry, vms: readonly ShownVm[]): Pro
   return lists.flat().filter((event) => isEventOf(event, subjects));
 }
 
-/** Whether an object was made for a guest. */
+/** True if the object was created for a guest. */
 export const isForGuest = ({ metadata }: KubeObject): boolean =>
   metadata.labels?.[GUEST_LABEL] !== undefined || metadata.annotations?.[vmiAnnotations.guest] !== undefined;

@@ -1,7 +1,7 @@
 import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
 import { type ClusterReading, kinds, listObjects } from "../../platform/kube/cluster-reading.ts";
 
-/** What doctor needs to examine a cluster, with the rights of whoever asks. */
+/** Doctor's access to a cluster, with the caller's permissions. */
 export type Inquiry = ClusterReading & { readonly systemNamespace: string; readonly ownVersion: string };
 
 /** The ProtectedVMs of a namespace, or of all; with `name` only those of that name. */

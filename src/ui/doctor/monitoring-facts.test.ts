@@ -1,4 +1,4 @@
-/** What doctor and the support bundle make of a guest with probes. */
+/** Doctor and the support bundle for a guest with probes. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "@jest/globals";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { PlayedApiServer, type PlayedObject } from "../../../test/fixtures/cluster/fake-api-server.ts";
@@ -92,7 +92,7 @@ test("doctor names what is missing, and a slow guest is no failure", async () =>
   ]);
 });
 
-test("doctor finds nothing where all is there, and does not call missing what it may not see", async () => {
+test("doctor finds nothing if all objects exist, and does not report unreadable ones as missing", async () => {
   putAllThatIsNamed();
   const listLevels = async (): Promise<unknown> => (await listFindings()).slice(1).map((each) => each.split(":")[0]);
   expect(await listLevels()).toEqual(["ok", "ok", "ok", "ok", "ok"]);

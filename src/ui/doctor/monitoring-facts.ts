@@ -1,4 +1,4 @@
-/** Reads what `spec.monitoring` of a ProtectedVM names, and its probers. */
+/** Reads the objects that a ProtectedVM's `spec.monitoring` refers to, and its probers. */
 import { type MonitoringFacts } from "./core/facts.ts";
 import { type ShownPod } from "../../cluster/core/objects/pod-views.ts";
 import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";

@@ -1,4 +1,4 @@
-/** Reads what doctor looks at. What may not be read is a fact too; only an abort ends it. */
+/** Reads the facts for doctor's checks. A denied read becomes an unknown fact; only an abort throws. */
 import { machineNameOf } from "../../api/recover-from.ts";
 import { type Json } from "../../lib/json-merge.ts";
 import { X509Certificate } from "node:crypto";
@@ -69,7 +69,7 @@ export async function readClusterFacts(
     list<Node>(kinds.node),
     list(kinds.storageClass),
     list<ShownPolicy>(kinds.drPolicy),
-    readsSecrets ? readCertificates(inquiry) : ({ tag: "unknown", why: "not looked at" } as const),
+    readsSecrets ? readCertificates(inquiry) : ({ tag: "unknown", why: "not checked" } as const),
     ask(readHasMacPool(inquiry)),
   ]);
   const workloads = join([deployments, daemonSets, statefulSets]);
@@ -149,7 +149,7 @@ function parseCertificate(name: string, base64: string | undefined): readonly Ce
     const { validFromDate, validToDate } = new X509Certificate(Buffer.from(base64, "base64"));
     return [{ name, validFromMs: validFromDate.getTime(), validUntilMs: validToDate.getTime() }];
   } catch {
-    return []; // It is no certificate, whatever its name says.
+    return []; // Not a certificate, despite its name.
   }
 }
 

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { redactObject, redactText, REDACTED } from "./redaction.ts";
 
-describe("an object loses what is secret in it", () => {
+describe("secrets are redacted from objects", () => {
   test.each([
     {
       when: "a Secret",
@@ -55,7 +55,7 @@ describe("an object loses what is secret in it", () => {
   });
 });
 
-describe("a log loses what has the form of a secret", () => {
+describe("secrets are redacted from logs", () => {
   const key = "-----BEGIN RSA PRIVATE KEY-----\nMIIE\nabc\n-----END RSA PRIVATE KEY-----";
   test.each([
     { text: `before\n${key}\nafter`, left: `before\n${REDACTED}\nafter` },

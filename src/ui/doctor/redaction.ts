@@ -1,8 +1,8 @@
 /**
- * Takes out of objects and logs what nobody but their owner should see, before they leave in a support bundle.
+ * Redaction of objects and logs for a support bundle.
  *
- * In doubt it takes out: what is missing can be asked for, what was sent cannot be taken back. It is no proof that nothing is left,
- * which the help of `logs` says too.
+ * It errs on the side of removal: missing data can be requested, but sent data cannot be recalled. It may still miss a
+ * secret, as the help of `support-bundle` warns.
  */
 import { CHANGE_TASK_ANNOTATION } from "../api/change-task.ts";
 import { PROBE_KINDS } from "../../api/monitoring.ts";
@@ -11,7 +11,7 @@ import { isSecretName } from "../../lib/secret-names.ts";
 
 export const REDACTED = "[redacted]";
 
-/** Fields that are secret if they are texts: as objects they only say where the secret is. */
+/** Fields that are secret as strings. As objects they only refer to a secret. */
 const SECRET_TEXTS = new Set([
   "userdata",
   "userdatabase64",
@@ -28,7 +28,7 @@ const SECRET_TEXTS = new Set([
   "apikey",
   "clientsecret",
 ]);
-/** Fields that are secret with all that is in them. */
+/** Fields whose entire content is secret. */
 const SECRET_FIELDS = /^(stringData|binaryData|accessCredentials|chpasswd|httpHeaders|(.*[.])?extraHeaders)$/i;
 /** Annotations that contain the whole object once more, unredacted. */
 const COPIES_OF_OBJECTS = [
@@ -36,10 +36,10 @@ const COPIES_OF_OBJECTS = [
   "twinrun.dev/original",
   CHANGE_TASK_ANNOTATION,
 ];
-/** What a probe sends and expects. A statement, a path or a line may hold a password or the data of a customer. */
+/** Request and response fields of a probe, which may contain passwords or customer data. */
 const PROBE_TEXTS = ["query", "path", "send", "expect"];
 
-/** The object without what is secret in it; the kind Secret is nothing but that. */
+/** Redacts an object; a Secret is redacted entirely. */
 export function redactObject(object: Json): Json {
   if (object["kind"] === "Secret" || object["kind"] === "SecretList") {
     return { kind: object["kind"], redacted: REDACTED };
@@ -102,7 +102,7 @@ function redactVariable(variable: unknown): unknown {
 
 type TextRule = { readonly pattern: RegExp; readonly with: string };
 
-/** `db_password=...`, `"token": "..."`: a name that ends so, and what is given to it. */
+/** `db_password=...`, `"token": "..."`: a name with such a suffix, and its value. */
 const SECRET_NAME = String.raw`[\w.-]*(?:password|passwd|secret|token|api[-_]?key|private[-_]?key)`;
 const GIVEN = String.raw`"[^"\n]*"|'[^'\n]*'|[^\s,;}"'[\]]+`;
 

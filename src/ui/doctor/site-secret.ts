@@ -1,4 +1,4 @@
-/** Asks the operator for the credentials of another site (api/site-credentials.ts), with the rights of whoever asks. */
+/** Requests credentials for another site from the operator (api/site-credentials.ts), with the caller's permissions. */
 import { SITE_LABEL, siteSecretName } from "../../api/site-credentials.ts";
 import { findObject, kinds } from "../../platform/kube/cluster-reading.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
@@ -11,7 +11,7 @@ const ENTRIES = ["ca.crt", "tls.crt", "tls.key"] as const;
 const TLS_SECRET = { apiVersion: "v1", kind: "Secret" } as const;
 const TLS_TYPE = "kubernetes.io/tls";
 
-/** Makes the Secret that the operator fills, unless it is there. Throws a KubeFailure. */
+/** Creates the Secret that the operator populates, unless it exists. Throws a KubeFailure. */
 export async function orderCredentials(inquiry: Inquiry, site: string, fieldManager: string): Promise<void> {
   const { cluster, call, systemNamespace: namespace } = inquiry;
   const secret: SecretObject = {

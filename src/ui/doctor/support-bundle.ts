@@ -1,4 +1,4 @@
-/** Collects a support bundle, with the rights of whoever asks. What may not be read is left out and said. */
+/** Collects a support bundle with the caller's permissions. Unreadable items are omitted and listed. */
 import { machineNameOf } from "../../api/recover-from.ts";
 import { type SupportBundle } from "../api/support-bundle.ts";
 import { GUEST_LABEL } from "../../api/vmi-contract.ts";
@@ -22,11 +22,11 @@ import { OURS, readClusterFacts } from "./read-facts.ts";
 
 export type BundleOptions = {
   readonly vms: readonly ShownVm[];
-  /** How old the lines of logs may be; without it, any age. */
+  /** Maximum age of log lines. Default: unlimited. */
   readonly sinceMs?: number | undefined;
-  /** The most lines to take from each container. */
+  /** Maximum number of lines per container. */
   readonly tailLines: number;
-  /** Once the logs have this many bytes together, the rest is left out and named. */
+  /** Total size limit of the logs. Logs beyond it are omitted and listed. */
   readonly logsBytesMax?: number;
   readonly onProgress?: (line: string) => void;
 };
@@ -45,10 +45,10 @@ export async function collectBundle(inquiry: Inquiry, wish: BundleOptions): Prom
   const collected = await Promise.all(listPlans(inquiry, vms).map((plan) => collect(inquiry, plan)));
   const probers = await collectProbers(inquiry, vms);
   const kindsCollected = mergeKinds([...collected, ...probers, await collectEvents(inquiry, vms)]);
-  // The first list of pods is Twinrun's own. Those of guests are left out, because their logs have the serial line.
+  // The first list of pods is Twinrun's own. Those of guests are left out, because their logs have the serial console.
   const pods = collected.find(({ plural }) => plural === kinds.pod.plural)?.objects ?? [];
   const { logs, troubles } = await readLogs(inquiry, [...pods, ...probers.flatMap(({ objects }) => objects)], wish);
-  onProgress?.("asking the doctor");
+  onProgress?.("running doctor");
   const facts = await readClusterFacts(inquiry, { readsSecrets: false });
   const groups = await examine(inquiry, facts, { tag: "known", value: vms });
   const name = `twinrun-support-${now.toISOString().replaceAll(/[-:]|\..*/g, "")}`;
@@ -109,7 +109,7 @@ async function collect(inquiry: Inquiry, { kind, scope, isWanted = () => true }:
   return {
     plural: kind.plural,
     objects: [],
-    missing: found.tag === "absent" ? "the cluster does not know it" : found.why,
+    missing: found.tag === "absent" ? "the cluster does not have this resource type" : found.why,
   };
 }
 
@@ -163,7 +163,7 @@ async function readLogs(
   let bytes = 0;
   for (const { namespace, pod, container, previous } of pods.flatMap(listLogs)) {
     if (bytes >= logsBytesMax) {
-      troubles.push(`log of ${pod}/${container}: the bundle is full; kubectl twinrun logs has no limit`);
+      troubles.push(`log of ${pod}/${container}: the bundle is full; kubectl twinrun support-bundle has no limit`);
       continue;
     }
     onProgress?.(`reading the log of ${pod}/${container}`);

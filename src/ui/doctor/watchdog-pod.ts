@@ -1,4 +1,4 @@
-/** Runs a verb of the watchdog in its pod, where its file and its configuration are. */
+/** Runs a watchdog command in its pod, which has its state file and configuration. */
 import { type IncidentReport } from "../../monitoring/watchdog/core/incident-report.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import { type ShownPod } from "../../cluster/core/objects/pod-views.ts";
@@ -12,7 +12,7 @@ const CONFIG = "--config=/etc/twinrun/watchdog/watchdog.yaml";
 export const readIncidents = async (inquiry: Inquiry): Promise<IncidentReport> =>
   JSON.parse(await askWatchdog(inquiry, ["incidents", "--output=json"])) as IncidentReport;
 
-/** Resolves with what the verb prints. */
+/** Resolves with the command's output. */
 export async function askWatchdog(inquiry: Inquiry, words: readonly string[]): Promise<string> {
   const { cluster, systemNamespace: namespace, call } = inquiry;
   const pods = await listObjects<ShownPod>(inquiry, kinds.pod, { namespace, labelSelector: PODS });
@@ -20,7 +20,7 @@ export async function askWatchdog(inquiry: Inquiry, words: readonly string[]): P
   if (pod === undefined) {
     const says =
       pods.length === 0
-        ? `there is no watchdog in namespace ${namespace}: install one with the chart's value watchdog.enabled, or ask the one outside the cluster on its own computer (twinrun watchdog incidents)`
+        ? `there is no watchdog in namespace ${namespace}: install one with the chart's value watchdog.enabled, or query an external one on its host (twinrun watchdog incidents)`
         : `the watchdog's pod does not run: kubectl describe pod -n ${namespace} -l app.kubernetes.io/component=watchdog`;
     throw new CliFailure("Failed", says);
   }

@@ -1,4 +1,4 @@
-/** Doctor's checks of what all guests share: Kubernetes, KubeVirt, and Twinrun's own parts. */
+/** Doctor's cluster-wide checks: Kubernetes, KubeVirt and Twinrun's components. */
 import { GROUP } from "../../../api/custom-resource.ts";
 import { customResources } from "../../../api/custom-resources.ts";
 import { writeAge } from "../../../lib/age.ts";
@@ -27,7 +27,7 @@ export function checkCluster(facts: ClusterFacts): FindingGroup {
     checkMacPool(facts),
     note(
       "OutputHolding",
-      "what guests send is held by the preloaded shim; no kernel module (sch_plug) is needed on nodes",
+      "VM output is buffered by the preloaded shim; no kernel module (sch_plug) is needed on nodes",
     ),
   ];
   return { subject: "Cluster", findings };
@@ -50,7 +50,7 @@ function checkKubernetes({ kubernetesVersion }: ClusterFacts): Finding {
   return isOlder(kubernetesVersion.value, 1, 32)
     ? failure(
         "Kubernetes",
-        `${kubernetesVersion.value} does not say on which node the asker of a certificate is, so agents get none`,
+        `${kubernetesVersion.value} does not identify the node of a certificate requester, so agents get no certificates`,
         "upgrade Kubernetes to 1.32 or later",
       )
     : ok("Kubernetes", kubernetesVersion.value);
@@ -74,7 +74,7 @@ function checkResources({ resources, systemNamespace }: ClusterFacts): Finding {
 }
 
 const PARTS = [
-  { component: "operator", replicasWanted: 2, without: "nothing is protected anew; guests that are protected stay so" },
+  { component: "operator", replicasWanted: 2, without: "no new VMs can be protected; protected VMs stay protected" },
   { component: "quorum", replicasWanted: 2, without: "no failover is possible" },
 ] as const;
 
@@ -86,7 +86,7 @@ function checkWorkloads(facts: ClusterFacts): readonly Finding[] {
   const ours = workloads.value.filter((each) => componentOf(each) !== undefined);
   if (ours.length === 0) {
     const remedy = "install Twinrun, or name its namespace with --system-namespace or TWINRUN_NAMESPACE";
-    return [failure("Installation", `no part of Twinrun is in namespace ${systemNamespace}`, remedy)];
+    return [failure("Installation", `no component of Twinrun is in namespace ${systemNamespace}`, remedy)];
   }
   return [
     ...PARTS.map((part) => checkPart(part, ours, systemNamespace)),
@@ -105,7 +105,7 @@ function checkPart(
   const found = workloads.filter((each) => componentOf(each) === component && each.kind === "Deployment");
   const elsewhere = component === "quorum" ? listFlagValues(workloads, "agent", "quorum") : [];
   if (found.length === 0 && elsewhere.length > 0) {
-    return note(check, `elsewhere, at ${elsewhere.join(", ")}; it cannot be asked from here`);
+    return note(check, `external, at ${elsewhere.join(", ")}; it cannot be checked from here`);
   }
   const ready = found.reduce((sum, { status }) => sum + (status?.readyReplicas ?? 0), 0);
   const remedy = `kubectl get pods -n ${namespace} -l app.kubernetes.io/component=${component}`;
@@ -115,8 +115,8 @@ function checkPart(
   return ready < replicasWanted
     ? warning(
         check,
-        `one replica is ready: while it moves, ${without}`,
-        `have ${component}.replicas at ${replicasWanted} or more, and see: ${remedy}`,
+        `one replica is ready: while it is rescheduled, ${without}`,
+        `set ${component}.replicas to ${replicasWanted} or more, and see: ${remedy}`,
       )
     : ok(check, `${ready} replicas ready`);
 }
@@ -141,8 +141,8 @@ function checkStore(workloads: readonly Workload[]): Finding {
     case "lease":
       return warning(
         "QuorumStore",
-        "the quorum keeps its records in Leases: a failover waits while the API server is away",
-        "set quorum.store to etcd in the chart's values, with members on three nodes or at a third site",
+        "the quorum keeps its records in Leases: a failover waits while the API server is down",
+        "set quorum.store to etcd in the chart's values, with members on three nodes or at a witness site",
       );
     case "etcd":
       return checkEtcd(workloads, places.join(":").split(","));
@@ -150,7 +150,7 @@ function checkStore(workloads: readonly Workload[]): Finding {
       return {
         level: "unknown",
         check: "QuorumStore",
-        message: "no flag of the quorum's says where it keeps its records",
+        message: "the quorum has no --store flag",
       };
     default:
       return note("QuorumStore", `the quorum keeps its records in a ${kind}`);
@@ -161,8 +161,8 @@ function checkStore(workloads: readonly Workload[]): Finding {
 const OWN_MEMBER = /TWINRUN_ETCD_[0-9]+_SERVICE_HOST/;
 
 /**
- * Members that the chart installed, each in a StatefulSet of its own; a user's own are not seen from here. One that was scaled to
- * nothing, or deleted, is still a member: the others need a majority with it.
+ * Checks the members that the chart installed, one per StatefulSet; an external etcd is not visible. A member that was
+ * deleted or scaled to zero still counts towards the majority.
  */
 function checkEtcd(workloads: readonly Workload[], urls: readonly string[]): Finding {
   const members = workloads.filter((each) => componentOf(each) === "etcd" && each.kind === "StatefulSet");
@@ -180,7 +180,7 @@ function checkEtcd(workloads: readonly Workload[], urls: readonly string[]): Fin
     return failure("QuorumStore", `${says}: no majority, so no failover is possible`, remedy);
   }
   return ready < wanted
-    ? warning("QuorumStore", `${says}: the loss of another may end failovers`, remedy)
+    ? warning("QuorumStore", `${says}: the loss of another may block failovers`, remedy)
     : ok("QuorumStore", `${says}: a failover needs no API server`);
 }
 
@@ -188,14 +188,18 @@ function checkVersions({ ownVersion }: ClusterFacts, workloads: readonly Workloa
   const versions = new Set(workloads.flatMap(({ metadata }) => metadata.labels?.[VERSION_LABEL] ?? []));
   const [version] = versions;
   if (version === undefined) {
-    return note("Versions", `this program is ${ownVersion}; the parts in the cluster do not say theirs`);
+    return note("Versions", `this program is ${ownVersion}; the cluster components have no version label`);
   }
   if (versions.size > 1) {
-    return warning("Versions", `parts of ${[...versions].join(" and ")} run side by side`, "let the upgrade finish");
+    return warning(
+      "Versions",
+      `components of ${[...versions].join(" and ")} run side by side`,
+      "let the upgrade finish",
+    );
   }
   return version.replace(/^v/, "") === ownVersion
     ? ok("Versions", version)
-    : note("Versions", `this program is ${ownVersion}, the parts in the cluster are ${version}`);
+    : note("Versions", `this program is ${ownVersion}, the cluster components are ${version}`);
 }
 
 function checkFitNodes(facts: ClusterFacts): Finding {
@@ -206,15 +210,15 @@ function checkFitNodes(facts: ClusterFacts): Finding {
   if (fit.length < 2) {
     return failure(
       "FitNodes",
-      `${fit.length} of ${facts.nodes.value.length} nodes can be one of the two of a guest`,
+      `${fit.length} of ${facts.nodes.value.length} nodes can host a replica`,
       checkNodes(facts).length > fit.length
-        ? "below, each node says what it lacks"
+        ? "see the findings of each node below"
         : "run KubeVirt on at least two nodes: kubectl get nodes -L kubevirt.io/schedulable",
     );
   }
   return fit.length === 2
-    ? note("FitNodes", "two nodes can have a guest; after the loss of one there is no other to protect it on")
-    : ok("FitNodes", `${fit.length} nodes can be one of the two of a guest`);
+    ? note("FitNodes", "two nodes can host a replica; if one is lost, there is no spare node to restore protection")
+    : ok("FitNodes", `${fit.length} nodes can host a replica`);
 }
 
 /** Twinrun renews at two thirds of a certificate's life; one that is well past that was not renewed. */
@@ -229,17 +233,17 @@ function checkCertificates({ certificates, nowMs }: ClusterFacts): readonly Find
 
 function checkCertificate({ name, validFromMs, validUntilMs }: CertificateFact, nowMs: number): Finding {
   const left = writeAge(Math.max(0, validUntilMs - nowMs));
-  const remedy = "see what the operator's log says of certificates; with cert-manager, what its Certificate says";
+  const remedy = "check the operator's log for certificate errors; with cert-manager, check the Certificate's status";
   if (nowMs >= validUntilMs) {
     return failure(
       "Certificates",
-      `${name} ended ${writeAge(nowMs - validUntilMs)} ago: engines and quorum refuse each other`,
+      `${name} expired ${writeAge(nowMs - validUntilMs)} ago: engines and quorum refuse each other`,
       remedy,
     );
   }
   return nowMs > validFromMs + (validUntilMs - validFromMs) * LATE_FRACTION
-    ? warning("Certificates", `${name} ends in ${left} and was not renewed`, remedy)
-    : ok("Certificates", `${name} is good for ${left}`);
+    ? warning("Certificates", `${name} expires in ${left} and was not renewed`, remedy)
+    : ok("Certificates", `${name} is valid for ${left}`);
 }
 
 function checkMacPool({ hasMacPool }: ClusterFacts): Finding {

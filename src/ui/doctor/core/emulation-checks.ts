@@ -12,8 +12,8 @@ export function checkEmulation({ kubevirts }: ClusterFacts, guest: GuestFacts): 
     ? [
         warning(
           "Emulation",
-          `KubeVirt emulates on nodes without KVM, and there QEMU can abort while a guest with ${processors} processors boots`,
-          "give the guest one processor; nothing is to be done if its nodes have KVM",
+          `KubeVirt emulates on nodes without KVM, and there QEMU can abort while a VM with ${processors} CPUs boots`,
+          "give the VM one CPU; ignore this if its nodes have KVM",
         ),
       ]
     : [];

@@ -39,11 +39,11 @@ export type ClusterFacts = {
   readonly storageClasses: Known<readonly ObjectHead[]>;
   readonly drPolicies: Known<readonly ShownPolicy[]>;
   readonly certificates: Known<readonly CertificateFact[]>;
-  /** Whether kubemacpool watches over MAC addresses. */
+  /** True if kubemacpool manages MAC addresses. */
   readonly hasMacPool: Known<boolean>;
-  /** What the watchdog says; undefined where none is installed. */
+  /** The watchdog's report; undefined if none is installed. */
   readonly watchdog?: Known<IncidentReport> | undefined;
-  /** Whether Secrets may be read for the facts of guests. A support bundle reads none. */
+  /** Allows reading Secrets for guest facts. A support bundle reads none. */
   readonly readsSecrets?: boolean;
 };
 
@@ -88,7 +88,7 @@ export type GuestFacts = {
 
 type GuestTemplate = { readonly metadata?: unknown; readonly spec?: Json };
 
-/** The template of the VirtualMachineInstances that are protected; undefined while nobody knows it. */
+/** The template of the VirtualMachineInstances that are protected; undefined if unknown. */
 export function findGuestTemplate({ vm, virtualMachine }: GuestFacts): GuestTemplate | undefined {
   const template = vm.spec?.virtualMachineTemplate?.spec.template;
   return template ?? (virtualMachine.tag === "known" ? virtualMachine.value.spec?.template : undefined);
@@ -99,7 +99,7 @@ export const findGuestSpec = (guest: GuestFacts): Json | undefined => findGuestT
 
 const LABEL_PREFIXES = { machine: "machine-type.node.kubevirt.io/", model: "cpu-model.node.kubevirt.io/" } as const;
 
-/** Machine types or processor models that a node's labels name. */
+/** Machine types or CPU models that a node's labels name. */
 export function listOffers({ metadata }: Node, what: keyof typeof LABEL_PREFIXES): readonly string[] {
   const prefix = LABEL_PREFIXES[what];
   return Object.entries(metadata.labels ?? {}).flatMap(([label, value]) =>
@@ -110,7 +110,7 @@ export function listOffers({ metadata }: Node, what: keyof typeof LABEL_PREFIXES
 /** `pc-q35-rhel9.6.0` always means the same machine; `q35` means another machine in the next QEMU. */
 export const isVersioned = (machine: string): boolean => /[0-9]\.[0-9]/.test(machine);
 
-/** Machine types or processor models that all of the nodes offer. */
+/** Machine types or CPU models that all of the nodes offer. */
 export function listCommonOffers(nodes: readonly Node[], what: keyof typeof LABEL_PREFIXES): readonly string[] {
   const [first, ...others] = nodes;
   const offers = first === undefined ? [] : listOffers(first, what);

@@ -4,8 +4,8 @@ import { oneLine } from "../../../lib/table.ts";
 import { type Paint } from "../../../lib/colors.ts";
 
 /**
- * ok: as it should be. note: worth knowing, nothing to do. warning: works, but less well than it could. failure: protection or a
- * failover does not work until it is mended. unknown: could not be looked at.
+ * ok: passed. note: informational. warning: works, but is degraded. failure: protection or failover does not work until
+ * it is fixed. unknown: could not be checked.
  */
 export type Level = "ok" | "note" | "warning" | "failure" | "unknown";
 
@@ -40,11 +40,16 @@ export const failure = (check: string, message: string, remedy: string): Finding
   remedy,
 });
 
-/** The finding that something could not be looked at, where that is so. */
+/** Builds the finding for a fact that is absent or could not be read. */
 export function cannotTell(check: string, fact: Exclude<Known<unknown>, { tag: "known" }>, what: string): Finding {
   return fact.tag === "absent"
     ? { level: "unknown", check, message: `there is no ${what}` }
-    : { level: "unknown", check, message: `${what}: ${fact.why}`, remedy: "ask as somebody who may read it" };
+    : {
+        level: "unknown",
+        check,
+        message: `${what}: ${fact.why}`,
+        remedy: "retry as a user with permission to read it",
+      };
 }
 
 export type Counts = Readonly<Record<Level, number>>;
@@ -84,7 +89,7 @@ const MARKS: Readonly<Record<Level, { readonly word: string; readonly paint: key
   unknown: { word: "?", paint: "doubtful" },
 };
 
-/** Groups, one after the other, and the sum. What is well is counted instead of listed, unless all is to be shown. */
+/** Formats the groups and the totals. Passed checks are only counted, unless `showsAll` is set. */
 export function writeFindings(groups: readonly FindingGroup[], paint: Paint, showsAll: boolean): readonly string[] {
   return [
     ...groups.flatMap((group) => [...writeGroup(group, paint, group.showsAll ?? showsAll), ""]),
@@ -107,14 +112,14 @@ export function writeFinding({ level, check, message, remedy }: Finding, paint: 
   return remedy === undefined ? lines : [...lines, `        -> ${oneLine(remedy)}`];
 }
 
-/** Writes the totals of the findings, such as `12 ok, 1 to mend`. */
+/** Writes the totals of the findings, such as `12 ok, 1 to fix`. */
 export function writeSum(counts: Counts, paint: Paint): string {
   const parts = [
     `${counts.ok} ok`,
     ...(counts.note > 0 ? [`${counts.note} to note`] : []),
-    ...(counts.warning > 0 ? [paint.doubtful(`${counts.warning} to look at`)] : []),
+    ...(counts.warning > 0 ? [paint.doubtful(`${counts.warning} to review`)] : []),
     ...(counts.unknown > 0 ? [paint.doubtful(`${counts.unknown} unknown`)] : []),
-    ...(counts.failure > 0 ? [paint.bad(`${counts.failure} to mend`)] : []),
+    ...(counts.failure > 0 ? [paint.bad(`${counts.failure} to fix`)] : []),
   ];
   return parts.join(", ");
 }

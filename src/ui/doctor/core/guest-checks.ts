@@ -1,6 +1,6 @@
 /**
- * Doctor's checks of one ProtectedVM: of one that there is, and of the draft of one before `protect` makes it (which has no
- * status, so that what concerns a status says nothing).
+ * Doctor's checks of one ProtectedVM, or of the draft that `protect` is about to create. A draft has no status, so
+ * status checks yield no findings.
  */
 import { machineNameOf } from "../../../api/recover-from.ts";
 import { type Json } from "../../../lib/json-merge.ts";
@@ -100,7 +100,6 @@ function checkConditions(vm: ShownVm): readonly Finding[] {
   });
 }
 
-/** Nothing to see where nothing has failed. */
 function checkFaults({ metadata, status }: ShownVm): readonly Finding[] {
   const { name, namespace = "default" } = metadata;
   const ofHardware = (status?.hardwareFaults ?? []).map((fault) =>
@@ -110,9 +109,7 @@ function checkFaults({ metadata, status }: ShownVm): readonly Finding[] {
     switch (state) {
       case "Isolated": {
         const clear = `${remedy}; then kubectl twinrun faults clear ${name} ${node}/${component} -n ${namespace}`;
-        return [
-          failure("Faults", `${component} of ${node} is isolated, for it failed again and again: ${message}`, clear),
-        ];
+        return [failure("Faults", `${component} of ${node} is isolatedafter repeated faults: ${message}`, clear)];
       }
       case "OutOfService":
         return [warning("Faults", `${component} of ${node} is out of service: ${message}`, remedy)];
@@ -131,7 +128,7 @@ const wellFinding = (found: KubeCondition): Finding =>
     ? { level: "unknown", check: found.type, message: writeCondition(found) }
     : ok(found.type, writeCondition(found));
 
-/** Agents write at least every ten seconds while figures change, and at once when a state does. */
+/** Agents write at least every ten seconds while metrics change, and at once when a state does. */
 const SILENT_AFTER_MS = 120_000;
 
 function checkSides({ pair }: GuestFacts, nowMs: number): readonly Finding[] {
@@ -168,9 +165,9 @@ function checkShare(node: string, heldToMiBPerSecond: number | undefined): reado
     : [
         warning(
           "LinkShare",
-          `${node}: the guest changes more than its share of the node's links carries (${Math.round(heldToMiBPerSecond)} MiB/s), ` +
-            "and is slowed down so that its neighbours are not",
-          "let it change less, move it or its neighbours to other nodes, or give the links more and say how much " +
+          `${node}: the VM writes faster than its share of the node's link bandwidth (${Math.round(heldToMiBPerSecond)} MiB/s), ` +
+            "and is throttled to protect other VMs",
+          "reduce its write rate, move VMs to other nodes, or add link bandwidth and declare it " +
             `(annotation ${LINK_CAPACITY_ANNOTATION} of both nodes)`,
         ),
       ];
@@ -192,7 +189,7 @@ function checkVirtualMachine(guest: GuestFacts): readonly Finding[] {
   return [checkRunStrategy(guest), checkOwnership(guest)].filter((found) => found !== undefined);
 }
 
-/** Any run strategy will do before protection: Twinrun sets Manual, and restores the old one in the end. */
+/** Any run strategy is accepted before protection: Twinrun sets Manual, and restores the original afterwards. */
 function checkRunStrategy({ vm, virtualMachine }: GuestFacts): Finding | undefined {
   const strategy = findRunStrategy(valueOr(virtualMachine, undefined)?.spec);
   if (strategy === "Manual") {
@@ -201,26 +198,26 @@ function checkRunStrategy({ vm, virtualMachine }: GuestFacts): Finding | undefin
   return findVmCondition(vm, "Ready")?.status === "True"
     ? failure(
         "RunStrategy",
-        `the VM's runStrategy is ${strategy}: KubeVirt would start a second copy of a guest that failed`,
-        `kubectl patch vm ${nameVirtualMachine(vm)} --type=merge -p '{"spec":{"runStrategy":"Manual"}}'; see what sets it back`,
+        `the VM's runStrategy is ${strategy}: KubeVirt would start a second copy of a VM that failed`,
+        `kubectl patch vm ${nameVirtualMachine(vm)} --type=merge -p '{"spec":{"runStrategy":"Manual"}}'; check what reverts it`,
       )
-    : note("RunStrategy", `${strategy} becomes Manual while the VM is protected, and is given back afterwards`);
+    : note("RunStrategy", `${strategy} becomes Manual while the VM is protected, and is restored afterwards`);
 }
 
-/** The older `running` says the same with less. */
+/** Falls back to the deprecated field `running`. */
 const findRunStrategy = (spec: ShownVirtualMachine["spec"]): string =>
   spec?.runStrategy ?? (spec?.running === true ? "Always" : "Halted");
 
 const nameVirtualMachine = (vm: ShownVm): string => `-n ${vm.metadata.namespace ?? ""} ${machineNameOf(vm) ?? ""}`;
 
-/** A tool that puts the VM back as Git has it would fight for the fields that Twinrun sets. */
+/** A GitOps tool would revert the fields that Twinrun sets. */
 function checkOwnership({ virtualMachine }: GuestFacts): Finding | undefined {
   const tool = findGitTool(valueOr(virtualMachine, undefined)?.metadata);
   return tool === undefined
     ? ok("GitOps", "neither Argo CD nor Flux owns the VM")
     : warning(
         "GitOps",
-        `${tool} owns the VM and would take back what Twinrun sets in it`,
+        `${tool} owns the VM and would revert Twinrun's changes`,
         `let it ignore spec.runStrategy and spec.template of this VM (${tool === "Flux" ? "kustomize.toolkit.fluxcd.io/ssa: IfNotPresent" : "ignoreDifferences with RespectIgnoreDifferences"})`,
       );
 }
@@ -239,7 +236,7 @@ function checkGuestSpec({ workloads }: ClusterFacts, guest: GuestFacts): readonl
   const [hookMode] = listFlagValues(valueOr(workloads, []), "operator", "hook-mode");
   const obstacles = judgeReadOnlyDisks(guest, listTemplateObstacles(template, hookMode));
   return obstacles.length === 0
-    ? [ok("GuestSpec", "nothing in it that cannot be copied")]
+    ? [ok("GuestSpec", "everything in it can be replicated")]
     : obstacles.map((obstacle) => encodeObstacle(obstacle, isAdopted(guest.vm)));
 }
 
@@ -271,27 +268,27 @@ function checkClasses(
       return hasDefault || side === "first"
         ? ok(
             "Storage",
-            `volumes of the ${side} side are of the ${side === "first" ? "template's or the default" : "default"} class`,
+            `volumes of the ${side} replica use the ${side === "first" ? "template's or the default" : "default"} class`,
           )
         : warning(
             "Storage",
-            "the cluster has no default storage class for volumes of the second side",
+            "the cluster has no default storage class for volumes of the second replica",
             `set spec.storage.second.storageClassName, to one of: ${names.join(", ")}`,
           );
     }
     return names.includes(wanted)
-      ? ok("Storage", `volumes of the ${side} side are of class ${wanted}`)
+      ? ok("Storage", `volumes of the ${side} replica use class ${wanted}`)
       : failure(
           "Storage",
           `spec.storage.${side}.storageClassName names ${wanted}, and there is no such class`,
-          names.length === 0 ? "make a StorageClass" : `name one of: ${names.join(", ")}`,
+          names.length === 0 ? "create a StorageClass" : `name one of: ${names.join(", ")}`,
         );
   });
 }
 
 const listOf = (value: unknown): readonly Json[] => (Array.isArray(value) ? (value as readonly Json[]) : []);
 
-/** Claims that the guest's volumes name and nobody makes. */
+/** Finds claims that neither exist nor have a DataVolume template. */
 function checkClaims(guest: GuestFacts): readonly Finding[] {
   const { volumes, vm, virtualMachine } = guest;
   const spec = findGuestSpec(guest);
@@ -304,12 +301,12 @@ function checkClaims(guest: GuestFacts): readonly Finding[] {
   );
   const missing = listClaims(spec).filter((claim) => !made.has(claim) && !volumes.value.has(claim));
   return missing.length === 0
-    ? [ok("Volumes", "every volume it names is there or is made")]
+    ? [ok("Volumes", "all its volumes exist or will be created")]
     : [
         failure(
           "Volumes",
           `there is no volume ${missing.join(", no ")} in namespace ${vm.metadata.namespace ?? ""}`,
-          "create the PersistentVolumeClaim or DataVolume, or correct the name in the guest's volumes",
+          "create the PersistentVolumeClaim or DataVolume, or correct the name in the VM's volumes",
         ),
       ];
 }
@@ -359,7 +356,7 @@ function checkAttachments(guest: GuestFacts): readonly Finding[] {
         failure(
           "Networks",
           `there is no NetworkAttachmentDefinition ${missing.join(", no ")}`,
-          "create it, or correct networkName in the guest's networks",
+          "create it, or correct networkName in the VM's networks",
         ),
       ];
 }
@@ -378,8 +375,8 @@ function checkFreePages(vmi: ShownVmi): readonly Finding[] {
     : [
         warning(
           "FreePageReporting",
-          `${keyOf(vmi.metadata)} reports its free pages all the time, but the node gets none back while the guest is protected`,
-          `annotation ${FREE_PAGE_ANNOTATION}: "true" in the guest's template; Twinrun sets it at the next start`,
+          `${keyOf(vmi.metadata)} reports its free pages all the time, but the node gets none back while the VM is protected`,
+          `annotation ${FREE_PAGE_ANNOTATION}: "true" in the VM's template; Twinrun sets it at the next start`,
         ),
       ];
 }
@@ -395,12 +392,12 @@ function checkSharing(sides: readonly ShownVmi[]): readonly Finding[] {
     return [];
   }
   return shared.length === 0
-    ? [ok("VolumePerSide", "each side has volumes of its own")]
+    ? [ok("VolumePerSide", "each replica has its own volumes")]
     : [
         failure(
           "VolumePerSide",
-          `both sides use ${shared.join(", ")}`,
-          "delete the standby's VirtualMachineInstance; Twinrun makes it anew",
+          `both replicas use ${shared.join(", ")}`,
+          "delete the standby's VirtualMachineInstance; Twinrun recreates it",
         ),
       ];
 }

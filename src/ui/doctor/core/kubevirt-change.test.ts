@@ -44,7 +44,7 @@ test.each<[string, KubeVirtChange, string]>([
     { at: ["network", "binding", "twinrun"], value: { sidecarImage: "hook" } },
     '{"op":"add","path":"/spec/configuration/network/binding","value":{"twinrun":{"sidecarImage":"hook"}}}',
   ],
-])("a HyperConverged is told of %s, for its operator takes back what others write", (_what, change, operation) => {
+])("%s is applied to the HyperConverged, whose operator reverts direct changes", (_what, change, operation) => {
   const advice = adviseChange(build(owned("HyperConverged")), change);
   const command = "kubectl annotate -n openshift-cnv hyperconverged kubevirt-hyperconverged ";
   expect(advice).toContain(`${command}'kubevirt.kubevirt.io/jsonpatch=[${operation}]'`);
@@ -61,7 +61,7 @@ test("[doctor-hyperconverged] doctor gives that advice for every change of a Kub
 test.each([
   ["Argo CD", { annotations: { "argocd.argoproj.io/tracking-id": "x" } }],
   ["KubeVirtConfig kubevirt-hyperconverged", owned("KubeVirtConfig")],
-])("what %s would take back is to be changed there", (owner, metadata) => {
+])("a setting that %s would revert must be changed there", (owner, metadata) => {
   const advice = adviseChange(build(metadata), gate);
   expect(advice).toEqual(textWith(owner, '"Sidecar"'));
   expect(advice).not.toContain("kubectl");

@@ -18,7 +18,7 @@ export function checkKubeVirt({ kubevirts, workloads, kubernetesVersion }: Clust
       failure(
         "KubeVirt",
         "there is no KubeVirt in this cluster",
-        "install KubeVirt 1.4 or later; 1.9 is what was tried",
+        "install KubeVirt 1.4 or later; 1.9 is the tested version",
       ),
     ];
   }
@@ -36,12 +36,12 @@ function checkVersion(kubevirt: KubeVirt): Finding {
   const { phase = "Deployed" } = kubevirt.status ?? {};
   const version = versionOf(kubevirt);
   if (phase !== "Deployed") {
-    return failure("KubeVirt", `KubeVirt ${version} is ${phase}`, "wait, or see what virt-operator says");
+    return failure("KubeVirt", `KubeVirt ${version} is ${phase}`, "wait, or check virt-operator's log");
   }
   return isOlder(version, 1, 4)
     ? failure(
         "KubeVirt",
-        `KubeVirt ${version} resumes guests that a checkpoint has stopped`,
+        `KubeVirt ${version} resumes VMs that a checkpoint has stopped`,
         "upgrade KubeVirt to 1.4 or later",
       )
     : ok("KubeVirt", version);
@@ -65,7 +65,7 @@ function checkSidecarGate(kubevirt: KubeVirt): Finding {
     ? ok("HookAdmission", "the feature gate Sidecar is on")
     : failure(
         "HookAdmission",
-        "KubeVirt lets no hook at its guests: the feature gate Sidecar is off",
+        "KubeVirt does not allow hook sidecars: the feature gate Sidecar is off",
         `${adviseGate(kubevirt, "Sidecar")}; or set hook.mode to NetworkBinding in the chart's values, which needs no gate`,
       );
 }
@@ -80,7 +80,7 @@ function checkPlugin(kubevirt: KubeVirt): Finding {
     ? ok("HookAdmission", "the feature gate Plugins is on")
     : failure(
         "HookAdmission",
-        "hook.mode is Plugin, and the feature gate Plugins is off: the pods of protected guests are refused",
+        "hook.mode is Plugin, and the feature gate Plugins is off: the pods of protected VMs are refused",
         `${adviseGate(kubevirt, "Plugins")}; ${otherwise}`,
       );
 }
@@ -102,18 +102,18 @@ function adviseBinding(kubevirt: KubeVirt, workloads: readonly Workload[]): Find
   const value = { sidecarImage, domainAttachmentType: "managedTap" };
   return failure(
     "HookAdmission",
-    "hook.mode is NetworkBinding, and KubeVirt knows no network binding twinrun",
+    "hook.mode is NetworkBinding, and KubeVirt has no network binding twinrun",
     `${adviseChange(kubevirt, { at: ["network", "binding", "twinrun"], value })}; or set hook.mode to Sidecar`,
   );
 }
 
-/** Whether KubeVirt has a feature gate that is off unless it is named. */
+/** Checks a feature gate that is off by default. */
 function hasGate({ spec }: KubeVirt, gate: string): boolean {
   const { featureGates = [], disabledFeatureGates = [] } = spec?.configuration?.developerConfiguration ?? {};
   return featureGates.includes(gate) && !disabledFeatureGates.includes(gate);
 }
 
-/** Only names the profile. Each engine tries what it allows, and the probe of a node finds a default one. */
+/** Only reports the profile. Each engine tests what it allows, and the node probe detects a default profile. */
 function checkSeccomp({ spec }: KubeVirt): Finding {
   const { runtimeDefaultProfile, localhostProfile } =
     spec?.configuration?.seccompConfiguration?.virtualMachineInstanceProfile?.customProfile ?? {};
@@ -129,8 +129,8 @@ function checkSeccomp({ spec }: KubeVirt): Finding {
 const IMAGE_GATE = "ImageVolume";
 
 /**
- * KubeVirt 1.9 mounts containerDisks as image volumes unless told otherwise. Kubernetes before 1.35 drops such volumes without
- * a word, unless its own gate of the same name is on, which cannot be seen from here.
+ * KubeVirt 1.9 mounts containerDisks as image volumes by default. Kubernetes before 1.35 silently drops such volumes,
+ * unless its own gate of the same name is on, which cannot be checked from here.
  */
 function checkImageVolumes(kubevirt: KubeVirt, kubernetesVersion: string): readonly Finding[] {
   const { disabledFeatureGates = [] } = kubevirt.spec?.configuration?.developerConfiguration ?? {};
@@ -143,8 +143,8 @@ function checkImageVolumes(kubevirt: KubeVirt, kubernetesVersion: string): reado
     warning(
       "ImageVolume",
       `KubeVirt mounts containerDisks as image volumes, which Kubernetes ${kubernetesVersion} has only with its feature gate ` +
-        `${IMAGE_GATE}: without it no guest with a containerDisk or a kernelBoot container starts`,
-      `${adviseChange(kubevirt, change)}; nothing is to be done if the API server and kubelets have the gate`,
+        `${IMAGE_GATE}: without it no VM with a containerDisk or a kernelBoot container starts`,
+      `${adviseChange(kubevirt, change)}; ignore this if the API server and kubelets have the gate`,
     ),
   ];
 }

@@ -1,4 +1,4 @@
-/** Doctor's checks of a VirtualMachine that runs without Twinrun's hook: whether it can move while it runs, and how its move goes. */
+/** Doctor's checks of live protection: whether a running VirtualMachine can migrate, and the migration's progress. */
 import { ALLOW_RESTART_ANNOTATION } from "../../../api/requests.ts";
 import { GUEST_LABEL } from "../../../api/vmi-contract.ts";
 import { writeAge } from "../../../lib/age.ts";
@@ -13,7 +13,7 @@ import { findMigration, type ShownVm } from "../../../cluster/core/objects/vm-vi
 import { type ClusterFacts, type GuestFacts } from "./facts.ts";
 import { failure, type Finding, note } from "./findings.ts";
 
-/** One restart of the VM mends every failure of this check. */
+/** One restart of the VM fixes every failure of this check. */
 export const RESTART_CHECK = "Restart";
 
 /** The status may be ten seconds old, so a switch is not stuck before it has lasted this much longer than its pause. */
@@ -36,13 +36,13 @@ export function checkLiveProtection(cluster: ClusterFacts, guest: GuestFacts): r
 
 function checkRunning(guest: GuestFacts, instance: ShownVmi): Finding {
   if (isRestartAllowed(guest.vm)) {
-    return note(RESTART_CHECK, "the VM runs and is restarted once, to be started in a form that can be copied");
+    return note(RESTART_CHECK, "the VM is running and will be restarted once to enable replication");
   }
   const obstacle = findObstacle(guest, instance) ?? findOtherNode(guest.vm, instance);
   return obstacle === undefined
     ? note(
         RESTART_CHECK,
-        "the VM runs and needs no restart: it is copied to the second node, stands still for a moment, and goes on there",
+        "the VM runs and needs no restart: it is copied to the second node, pauses briefly, and resumes there",
       )
     : failure(
         RESTART_CHECK,
@@ -79,7 +79,7 @@ function checkMigration(vm: ShownVm, says: string, nowMs: number): Finding {
     ? failure(
         "LiveProtection",
         `for ${writeAge(lastsMs)} ${says}`,
-        "bring the quorum or the other node back; if that is lost for good, choose the node that goes on: " +
+        "restore the quorum or the other node; if it is permanently lost, choose the node that resumes the VM: " +
           `kubectl twinrun failover ${name} -n ${namespace} --force-owner NODE --reason TEXT`,
       )
     : note("LiveProtection", says);

@@ -31,7 +31,7 @@ function checkCredentials(namespace: string, name: string, entries: Known<readon
     );
   }
   return entries.value.includes("password")
-    ? ok("ProbeCredentials", `Secret ${name} is there`)
+    ? ok("ProbeCredentials", `Secret ${name} exists`)
     : warning("ProbeCredentials", `Secret ${name} has no entry password`, "give it the entries username and password");
 }
 
@@ -43,14 +43,14 @@ function checkDependency(namespace: string, { kind, name, object }: MonitoringFa
     return warning(
       "DependsOn",
       `spec.monitoring.dependsOn names ${kind} ${name}, and namespace ${namespace} has none of that name`,
-      `correct the name or take it out: kubectl get ${kind.toLowerCase()}s -n ${namespace}`,
+      `correct the name or remove it: kubectl get ${kind.toLowerCase()}s -n ${namespace}`,
     );
   }
   return kind === "Service" || isProbed(object.value)
     ? ok("DependsOn", `${kind} ${name}`)
     : warning(
         "DependsOn",
-        `${name} has no probes, so a slowdown that comes from there cannot be put down to it`,
+        `${name} has no probes, so slowdowns cannot be attributed to it`,
         `give it a probe: kubectl twinrun slow ${name} -n ${namespace} shows how`,
       );
 }
@@ -78,7 +78,7 @@ function checkProbers(vm: ShownVm, probers: Known<readonly ShownPod[]>): readonl
       : warning(
           "Prober",
           `there is no prober on ${node}`,
-          `see that the node is ready and not cordoned, and that the namespace admits the pod: kubectl twinrun events ${name} -n ${namespace}`,
+          `check that the node is ready and not cordoned, and that the namespace admits the pod: kubectl twinrun events ${name} -n ${namespace}`,
         );
   });
 }

@@ -50,7 +50,7 @@ test.each([
   ["persistentvolumeclaims", "1", "2"],
   ["requests.storage", "10Gi", "20Gi"],
   ["fast.storageclass.storage.k8s.io/requests.storage", "10Gi", "20Gi"],
-])("a quota on %s needs room for the second replica", (resource, one, two) => {
+])("a quota on %s needs space for the second replica", (resource, one, two) => {
   expect(listProblems(limit(resource, one, one))).toEqual(["Quota"]);
   expect(listProblems(limit(resource, one, one), "twinrun-guests")).toEqual(["SharedNamespace", "Quota"]);
   expect(listProblems(limit(resource, one, two))).toEqual([]);

@@ -97,16 +97,16 @@ function checkQuotas(guest: GuestFacts, facts: VmNamespaceFacts): readonly Findi
         return needed > 0 && used + needed > (readAmount(quota, "spec", "hard", resource) ?? Infinity);
       });
       return exceeded.length === 0
-        ? ok("Quota", `ResourceQuota ${name} has room for both replicas, not counting KubeVirt's overhead`)
+        ? ok("Quota", `ResourceQuota ${name} has capacity for both replicas, not counting KubeVirt's overhead`)
         : warning(
             "Quota",
-            `ResourceQuota ${name} has no room for both replicas: ${exceeded.join(", ")}`,
+            `ResourceQuota ${name} has no capacity for both replicas: ${exceeded.join(", ")}`,
             "raise these in its spec.hard: a protected VM counts twice",
           );
     });
 }
 
-/** The least that one object uses of each resource of a quota. */
+/** The minimum quota usage of one object, by resource. */
 type Demand = Readonly<Record<string, number | undefined>>;
 
 /** One for each replica that has no pod in the namespace yet. */

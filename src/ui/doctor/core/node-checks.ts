@@ -15,7 +15,7 @@ import { isOlder } from "./versions.ts";
 
 export type Unfitness = { readonly why: string; readonly remedy: string };
 
-/** Why a node cannot be one of the two now, with the remedy; undefined when it can. The operator judges by the same. */
+/** Returns why a node cannot host a replica now, with the remedy. The operator uses the same rules. */
 export function findUnfitness(node: Node, pods: readonly ShownPod[]): Unfitness | undefined {
   const { name } = node.metadata;
   const agents = pods.filter((pod) => componentOf(pod) === "agent");
@@ -30,11 +30,11 @@ export function findUnfitness(node: Node, pods: readonly ShownPod[]): Unfitness 
     case "cordoned":
       return { why: `${name} is cordoned`, remedy: `kubectl uncordon ${name}` };
     case "notSchedulable": {
-      const remedy = `look at its virt-handler: kubectl get pods -A -l kubevirt.io=virt-handler --field-selector spec.nodeName=${name}`;
-      return { why: `KubeVirt starts no guest on ${name} (kubevirt.io/schedulable is not true)`, remedy };
+      const remedy = `check its virt-handler: kubectl get pods -A -l kubevirt.io=virt-handler --field-selector spec.nodeName=${name}`;
+      return { why: `KubeVirt starts no VM on ${name} (kubevirt.io/schedulable is not true)`, remedy };
     }
     case "agentMissing": {
-      const remedy = "see that the agents' DaemonSet tolerates its taints and selects it";
+      const remedy = "check that the agents' DaemonSet tolerates its taints and selects it";
       return { why: `no agent is on ${name}`, remedy };
     }
     case "agentNotReady":
@@ -64,7 +64,7 @@ export function listFitNodes({ nodes, pods }: ClusterFacts): readonly Node[] {
 export const isNotInstalled = ({ workloads }: ClusterFacts): boolean =>
   workloads.tag === "known" && workloads.value.every((each) => componentOf(each) === undefined);
 
-/** A group for each node on which KubeVirt or an agent is; others are not looked at. */
+/** Returns a group for each node that runs KubeVirt or an agent. */
 export function checkNodes(facts: ClusterFacts): readonly FindingGroup[] {
   const pods = valueOr(facts.pods, []);
   const concerned = valueOr(facts.nodes, []).filter(
@@ -88,7 +88,7 @@ function checkNode(node: Node, pods: readonly ShownPod[], isBeforeInstallation: 
   const fitness =
     unfitness === undefined
       ? ok("NodeFit", "Ready, schedulable, and its agent is Ready")
-      : warning("NodeFit", `cannot be one of the two nodes of a guest: ${unfitness.why}`, unfitness.remedy);
+      : warning("NodeFit", `cannot host a replica: ${unfitness.why}`, unfitness.remedy);
   const agents = pods.filter((pod) => isAgentOn(pod, node.metadata.name));
   const probed = agents.length === 0 ? [] : checkNodeReport(findNodeReport(node.metadata.name, agents));
   return [fitness, ...probed, ...links];
@@ -116,32 +116,32 @@ function checkLinks({ metadata, status }: Node): Finding {
       );
 }
 
-/** An annotation that is no number counts as missing. */
+/** A non-numeric annotation counts as missing. */
 function checkLinkCapacity(node: Node): readonly Finding[] {
   const declared = node.metadata.annotations?.[LINK_CAPACITY_ANNOTATION];
   if (declared === undefined) {
     return [];
   }
   return readLinkCapacity(node) !== undefined
-    ? [ok("LinkCapacity", `its replication links carry ${declared} MiB/s, of which every guest has its share`)]
+    ? [ok("LinkCapacity", `its replication links carry ${declared} MiB/s, of which every VM has its share`)]
     : [
         warning(
           "LinkCapacity",
-          `the annotation ${LINK_CAPACITY_ANNOTATION} is "${declared}", which is no number of MiB a second: no guest is limited to a share`,
+          `the annotation ${LINK_CAPACITY_ANNOTATION} is "${declared}", which is not a number of MiB/s: no VM is limited to a share`,
           `kubectl annotate node ${node.metadata.name} --overwrite ${LINK_CAPACITY_ANNOTATION}=1000`,
         ),
       ];
 }
 
-/** KubeVirt names machine types from 1.6 on. */
+/** KubeVirt labels nodes with machine types since 1.6. */
 function checkOffers(node: Node, namesMachines: boolean): Finding {
   const machines = listOffers(node, "machine").filter(isVersioned);
   const models = listOffers(node, "model");
   return (machines.length > 0 || !namesMachines) && models.length > 0
-    ? ok("NodeLabels", `${machines.length} machine types, ${models.length} processor models`)
+    ? ok("NodeLabels", `${machines.length} machine types, ${models.length} CPU models`)
     : warning(
         "NodeLabels",
-        `KubeVirt names ${machines.length} versioned machine types and ${models.length} processor models of it; a guest needs one of each in common with the other node`,
-        "wait for virt-handler's node labeller, and see whether its log says why (without KVM: developerConfiguration.useEmulation)",
+        `KubeVirt names ${machines.length} versioned machine types and ${models.length} CPU models of it; a VM needs one of each in common with the other node`,
+        "wait for virt-handler's node labeller, and check its log (without KVM: developerConfiguration.useEmulation)",
       );
 }

@@ -1,4 +1,4 @@
-/** Doctor's checks of where a guest is placed: its nodes are fit and alike, and the quorum has a replica elsewhere. */
+/** Doctor's placement checks: the guest's nodes are eligible and compatible, and the quorum has a replica elsewhere. */
 import { hasLabels } from "../../../cluster/core/objects/placement-rule.ts";
 import { type ClusterFacts, isVersioned, listCommonOffers, listOffers } from "./facts.ts";
 import { componentOf } from "../../../cluster/core/objects/workloads.ts";
@@ -27,12 +27,15 @@ export function checkPlacement({ nodes, pods }: ClusterFacts, vm: ShownVm): read
     ? [
         failure(
           "Placement",
-          `${matching.length} fit nodes have the labels ${labels.join(",")}, and two are needed`,
-          "label more nodes, or mend what the nodes above lack",
+          `${matching.length} eligible nodes have the labels ${labels.join(",")}, and two are needed`,
+          "label more nodes, or fix the node problems above",
         ),
       ]
     : [
-        ok("Placement", `${matching.length} fit nodes: ${matching.map(({ metadata }) => metadata.name).join(", ")}`),
+        ok(
+          "Placement",
+          `${matching.length} eligible nodes: ${matching.map(({ metadata }) => metadata.name).join(", ")}`,
+        ),
         ...checkSomeLikeness(matching),
       ];
 }
@@ -50,14 +53,13 @@ function checkNamedNodes(
     }
     const unfitness = findUnfitness(node, pods);
     return unfitness === undefined
-      ? ok("Placement", `${name} is fit`)
+      ? ok("Placement", `${name} is eligible`)
       : failure("Placement", unfitness.why, unfitness.remedy);
   });
 }
 
 /**
- * Both sides need a QEMU of the same machine and processor. Nodes of which KubeVirt says nothing, as under emulation, do not
- * differ.
+ * Both sides need the same machine type and CPU model. Nodes without these labels, as under emulation, count as compatible.
  */
 function checkLikeness(nodes: readonly Node[]): readonly Finding[] {
   if (nodes.length < 2) {
@@ -69,20 +71,15 @@ function checkLikeness(nodes: readonly Node[]): readonly Finding[] {
   const says = (what: "machine" | "model"): boolean => nodes.some((node) => listOffers(node, what).length > 0);
   const missing = [
     ...(machines.length === 0 && says("machine") ? ["machine type"] : []),
-    ...(models.length === 0 && says("model") ? ["processor model"] : []),
+    ...(models.length === 0 && says("model") ? ["CPU model"] : []),
   ];
   return missing.length === 0
-    ? [
-        ok(
-          "NodesAlike",
-          `${names} have ${machines.length} machine types and ${models.length} processor models in common`,
-        ),
-      ]
+    ? [ok("NodesAlike", `${names} have ${machines.length} machine types and ${models.length} CPU models in common`)]
     : [
         failure(
           "NodesAlike",
           `${names} have no ${missing.join(" and no ")} in common`,
-          "take nodes with the same processors and the same KubeVirt: kubectl get nodes --show-labels lists cpu-model.node.kubevirt.io and machine-type.node.kubevirt.io",
+          "use nodes with the same CPUs and the same KubeVirt: kubectl get nodes --show-labels lists cpu-model.node.kubevirt.io and machine-type.node.kubevirt.io",
         ),
       ];
 }
@@ -91,9 +88,7 @@ function checkSomeLikeness(nodes: readonly Node[]): readonly Finding[] {
   const alike = nodes.some((one, index) =>
     nodes.slice(index + 1).some((other) => checkLikeness([one, other]).every(({ level }) => level === "ok")),
   );
-  return alike
-    ? [ok("NodesAlike", "two of them have a machine type and a processor model in common")]
-    : checkLikeness(nodes);
+  return alike ? [ok("NodesAlike", "two of them have a machine type and a CPU model in common")] : checkLikeness(nodes);
 }
 
 /** If all replicas of the quorum are on the two nodes of a guest, they are lost together with the guest. */
@@ -109,8 +104,8 @@ export function checkQuorumPlaces({ pods }: ClusterFacts, vm: ShownVm): readonly
     ? [
         warning(
           "QuorumPlaces",
-          `every replica of the quorum is on ${nodes.join(" or ")}, where this guest is`,
-          "have a replica on a third node (quorum.replicas, quorum.nodeSelector)",
+          `every replica of the quorum is on ${nodes.join(" or ")}, where this VM is`,
+          "run a replica on a third node (quorum.replicas, quorum.nodeSelector)",
         ),
       ]
     : [ok("QuorumPlaces", "the quorum has a replica away from both nodes")];

@@ -1,4 +1,4 @@
-/** Doctor's checks of each DRPolicy: as the operator found its Secret, and as the nodes report on its vault. */
+/** Doctor's checks of each DRPolicy: its credentials, the vault's reachability and the RPO. */
 import { writeAge } from "../../../lib/age.ts";
 import { type KubeCondition, type ShownPolicy } from "../../../cluster/core/objects/object-views.ts";
 import { type ClusterFacts } from "./facts.ts";
@@ -32,13 +32,13 @@ function checkCredentials(
   const check = "Credentials";
   const ready = findCondition(policy, "Ready");
   if (ready === undefined) {
-    const remedy = `see whether an operator runs: kubectl get pods -n ${namespace} -l app.kubernetes.io/component=operator`;
+    const remedy = `check that an operator is running: kubectl get pods -n ${namespace} -l app.kubernetes.io/component=operator`;
     return warning(check, "the operator has not seen the DRPolicy yet", remedy);
   }
   const secret = `Secret ${namespace}/${policy.spec?.target?.credentialsSecretRef.name ?? ""}`;
   if (ready.status !== "True") {
     const stalled = findCondition(policy, "Stalled") ?? ready;
-    return failure(check, say(stalled), `put a certificate of this site, its key and its authority into ${secret}`);
+    return failure(check, say(stalled), `put a certificate of this site, its key and its CA into ${secret}`);
   }
   return checkCertificateEnd(policy, secret, nowMs);
 }
@@ -47,8 +47,8 @@ function checkCertificateEnd({ status }: ShownPolicy, secret: string, nowMs: num
   const leftMs = Date.parse(status?.certificateEndsAt ?? "") - nowMs;
   const left = writeAge(leftMs);
   return leftMs < CERTIFICATE_WARNING_MS
-    ? warning("Credentials", `the certificate ends in ${left}`, `put a new one into ${secret}, with its key`)
-    : ok("Credentials", `the certificate is good for ${left}`);
+    ? warning("Credentials", `the certificate expires in ${left}`, `put a new one into ${secret}, with its key`)
+    : ok("Credentials", `the certificate is valid for ${left}`);
 }
 
 function checkTarget(policy: ShownPolicy): Finding {
@@ -59,10 +59,10 @@ function checkTarget(policy: ShownPolicy): Finding {
   }
   return found.status === "True"
     ? ok(check, found.message ?? "")
-    : failure(check, found.message ?? "", "mend the way from these nodes to the vault, or start the vault");
+    : failure(check, found.message ?? "", "fix the network path from these nodes to the vault, or start the vault");
 }
 
-/** The first copy of a guest takes its time, which is no failure. */
+/** Only a warning, because a guest's initial copy takes time. */
 function checkPoints(policy: ShownPolicy): Finding {
   const check = "RecoveryPointsFresh";
   const found = findCondition(policy, check);
@@ -73,7 +73,7 @@ function checkPoints(policy: ShownPolicy): Finding {
     ? ok(check, found.message ?? "")
     : warning(
         check,
-        `too old, or not there yet: ${found.message ?? ""}`,
-        "docs/troubleshooting/conditions.md has what to do for each reason",
+        `too oldor missing: ${found.message ?? ""}`,
+        "docs/troubleshooting/conditions.md gives the fix for each reason",
       );
 }

@@ -1,4 +1,4 @@
-/** Doctor's checks of what a node's agent has tried there (api/node-report.ts). */
+/** Doctor's checks of the node probe's results (api/node-report.ts). */
 import { type NodeReport } from "../../../api/node-report.ts";
 import { writeSize } from "../../../lib/size.ts";
 import { failure, type Finding, note, ok, warning } from "./findings.ts";

@@ -9,7 +9,7 @@ import { type ClusterFacts } from "./facts.ts";
 import { componentOf } from "../../../cluster/core/objects/workloads.ts";
 import { type Finding, ok, warning } from "./findings.ts";
 
-/** Says nothing where no registry is private, or where the account may not be seen. */
+/** Returns no findings without a private registry, or if the account cannot be read. */
 export function checkPullSecrets(
   { workloads }: Pick<ClusterFacts, "workloads">,
   namespace: string,
@@ -22,12 +22,12 @@ export function checkPullSecrets(
   const { imagePullSecrets = [] } = account.value;
   const patch = JSON.stringify({ imagePullSecrets: [{ name: secret }] });
   return imagePullSecrets.length > 0
-    ? [ok("PullSecrets", `pods of guests in ${namespace} have pull secrets`)]
+    ? [ok("PullSecrets", `pods of VMs in ${namespace} have pull secrets`)]
     : [
         warning(
           "PullSecrets",
-          `Twinrun's images are in a private registry, and pods of guests in ${namespace} have no pull secret for the hook`,
-          `make Secret ${secret} there, then kubectl patch serviceaccount default -n ${namespace} -p '${patch}'`,
+          `Twinrun's images are in a private registry, and pods of VMs in ${namespace} have no pull secret for the hook`,
+          `create Secret ${secret} there, then kubectl patch serviceaccount default -n ${namespace} -p '${patch}'`,
         ),
       ];
 }

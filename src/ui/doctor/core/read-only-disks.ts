@@ -1,4 +1,6 @@
-/** Which CDs and read-only disks doctor has to warn of: not those that the other side has fetched, if their content is pinned. */
+/**
+ * Doctor's warnings about CDs and read-only disks. A disk with pinned content that the other side has imported needs none.
+ */
 import { type GuestObstacle } from "../../../api/guest-obstacles.ts";
 import { completeInstance } from "../../../api/kubevirt-defaults.ts";
 import { readObjects, readText } from "../../../lib/json-merge.ts";
@@ -8,16 +10,16 @@ import { isContentPinned, listFetchedDisks } from "../../../cluster/core/objects
 import { findGuestSpec, type GuestFacts } from "./facts.ts";
 
 const REFETCH =
-  "see that its address answers in the VM's namespace; then, while that side is the standby, delete its DataVolume " +
+  "check that its URL is reachable from the VM's namespace; then, while that replica is the standby, delete its DataVolume " +
   "of this disk and its VirtualMachineInstance, and the disk is fetched again";
 
 const PIN =
-  "see that the content at its address never changes, or give the source a checksum (http) or an @sha256: digest (registry)";
+  "ensure that the content at its URL never changes, or give the source a checksum (http) or an @sha256: digest (registry)";
 
 const listBlankDisks = ({ pair }: GuestFacts): readonly string[] =>
   (pair.tag === "known" ? parseNotes(pair.value)?.blank : undefined) ?? [];
 
-/** Returns the obstacles of the guest's template that hold for this guest. */
+/** Returns the template's blockers that apply to this guest. */
 export function judgeReadOnlyDisks(guest: GuestFacts, obstacles: readonly GuestObstacle[]): readonly GuestObstacle[] {
   const { vm, virtualMachine, pair } = guest;
   const spec = completeInstance(findGuestSpec(guest) ?? {});
@@ -33,14 +35,14 @@ export function judgeReadOnlyDisks(guest: GuestFacts, obstacles: readonly GuestO
       return [obstacle];
     }
     if (isHidden) {
-      const message = `disk ${name} is empty on the second side unless it could be fetched there, which its GuestPair says`;
-      return [{ ...obstacle, message, remedy: "ask as somebody who may read it" }];
+      const message = `disk ${name} is empty on the second replica unless it could be fetched there, which its GuestPair records`;
+      return [{ ...obstacle, message, remedy: "retry as a user with permission to read it" }];
     }
     if (blank.includes(name)) {
-      const message = `disk ${name} was not fetched for the second side, where the guest reads zeros from it`;
+      const message = `disk ${name} was not fetched for the second replica, where the VM reads zeros from it`;
       return [{ ...obstacle, message, remedy: REFETCH }];
     }
-    const message = `each side fetches disk ${name} for itself, so they differ if the content at its address changes`;
+    const message = `each replica fetches disk ${name} for itself, so they differ if the content at its address changes`;
     return isContentPinned(source) ? [] : [{ ...obstacle, message, remedy: PIN }];
   });
 }

@@ -9,7 +9,7 @@ const REMEDY =
 /** Agents of earlier releases report only `tracker`. */
 export function checkTracking({ node, tracker, tracking = { method: tracker } }: ShownSide): readonly Finding[] {
   const { method, passedOver = [] } = tracking;
-  const reasons = passedOver.length === 0 ? "" : `; passed over: ${passedOver.join("; ")}`;
+  const reasons = passedOver.length === 0 ? "" : `; skipped: ${passedOver.join("; ")}`;
   switch (method) {
     case "none":
       return reasons === "" ? [] : [failure("Tracking", `${node}: no dirty-page tracker works${reasons}`, REMEDY)];
@@ -18,7 +18,7 @@ export function checkTracking({ node, tracker, tracking = { method: tracker } }:
       return [
         warning(
           "Tracking",
-          `${node}: dirty pages are found the slow way (${method}), which lengthens every pause${reasons}`,
+          `${node}: dirty pages are tracked by a slow method (${method}), which lengthens every pause${reasons}`,
           REMEDY,
         ),
       ];

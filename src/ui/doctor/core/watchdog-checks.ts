@@ -1,9 +1,9 @@
-/** Doctor's check of the watchdog: whether it runs, and who does not reach it. There is no finding where none is installed. */
+/** Doctor's check of the watchdog, if installed: whether it runs, and which sources cannot reach it. */
 import { findStaleness, type IncidentReport } from "../../../monitoring/watchdog/core/incident-report.ts";
 import { type ClusterFacts } from "./facts.ts";
 import { failure, type Finding, note, ok, warning } from "./findings.ts";
 
-/** Agents and the operator report to the watchdog every ten seconds, so a minute of silence is no accident. */
+/** Agents and the operator report to the watchdog every ten seconds, so a minute of silence indicates a problem. */
 const LATE_MS = 60_000;
 const CHECK = "Watchdog";
 
@@ -13,21 +13,21 @@ export function checkWatchdog({ watchdog, systemNamespace, nowMs }: ClusterFacts
     return [];
   }
   if (watchdog.tag === "unknown") {
-    return [note(CHECK, `it cannot be asked (${watchdog.why}): that takes the verbs get and create on pods/exec`)];
+    return [note(CHECK, `it cannot be queried (${watchdog.why}): that requires the verbs get and create on pods/exec`)];
   }
   const stale = watchdog.tag === "known" ? findStaleness(watchdog.value, nowMs) : "the watchdog's pod does not run";
   if (watchdog.tag === "absent" || stale !== undefined) {
-    return [failure(CHECK, `${stale ?? ""}; nobody is told when something fails`, remedy)];
+    return [failure(CHECK, `${stale ?? ""}; no notifications are sent`, remedy)];
   }
   const late = listLate(watchdog.value);
   const open = watchdog.value.open.length;
   return late.length === 0
-    ? [ok(CHECK, `hears everybody; open incidents: ${open}`)]
+    ? [ok(CHECK, `all sources are reporting; open incidents: ${open}`)]
     : [
         warning(
           CHECK,
           `${late.join(", ")} ${late.length === 1 ? "does" : "do"} not reach it`,
-          "see whether they run, and whether the network lets them through to port 7700 of Service twinrun-watchdog",
+          "check that they are running, and that they can reach port 7700 of Service twinrun-watchdog",
         ),
       ];
 }
