@@ -1,6 +1,6 @@
 /**
- * Argo CD's health of Twinrun's objects, by the Lua that config/argocd gives it, in a Lua of this machine (Debian: lua5.4). Skipped
- * where there is none: another language would only test itself. Argo CD runs the same with gopher-lua, which is a Lua 5.1.
+ * Tests the Argo CD health scripts of config/argocd with the local Lua (Debian: lua5.4), and is skipped without one.
+ * Argo CD runs them with gopher-lua, which implements Lua 5.1.
  */
 import { describe, expect, test } from "@jest/globals";
 import { healthOf, lua } from "../fixtures/cluster/argocd-health.ts";

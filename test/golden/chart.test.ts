@@ -1,4 +1,4 @@
-/** What the chart's files have to agree with; needs no Helm. */
+/** Consistency of the chart's files with the rest of the repository. Needs no Helm. */
 import { describe, expect, test } from "@jest/globals";
 import { readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";

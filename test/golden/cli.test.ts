@@ -1,4 +1,4 @@
-/** What kubectl twinrun prints, whole: cli/NAME.txt. UPDATE=1 writes them anew; the change is for a reviewer to see. */
+/** Golden output of kubectl twinrun: cli/NAME.txt. UPDATE=1 rewrites the files for review. */
 import { describe, test } from "@jest/globals";
 import { checkCluster } from "../../src/ui/doctor/core/cluster-checks.ts";
 import { COMMAND_NAMES } from "../../src/ui/cli/shell/command-table.ts";
@@ -128,7 +128,7 @@ describe("recovery points", () => {
     expectGolden("recovery-points-csv", writeCsv(points.map(encodePoint)));
   });
 
-  test("as they were, for people and for spreadsheets", () => {
+  test("in the report, as a table and as CSV", () => {
     const rows = summarizeVms(guests, { nowMs });
     expectGolden("recovery-report", writeTable(listReportColumns({ withNamespace: true, nowMs }), rows));
     expectGolden("recovery-report-csv", writeCsv(rows.map(encodeLatenessRow)));
@@ -229,7 +229,7 @@ describe("describe", () => {
     expectGolden("describe", writeDescription({ vm, pair: known(pair), events: known(events), nowMs }, plainPaint));
   });
 
-  test("of one that nobody has seen, for somebody who may not see much", () => {
+  test("of one without a status, for a user with few permissions", () => {
     const vm = { ...buildShownVm(), status: {} };
     const hidden = { tag: "unknown", why: "guestpairs is forbidden" } as const;
     expectGolden("describe-new", writeDescription({ vm, pair: hidden, events: known([]), nowMs }, plainPaint));

@@ -1,4 +1,4 @@
-/** Compares what a command prints with cli/NAME.txt. UPDATE=1 writes the file anew. */
+/** Compares what a command prints with cli/NAME.txt. UPDATE=1 rewrites the file. */
 import { expect } from "@jest/globals";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-/** docs/reference/metrics.md has what the programs register. UPDATE=1 writes its tables anew; the change is for a reviewer to see. */
+/** Compares docs/reference/metrics.md with the registered metrics. UPDATE=1 rewrites its tables for review. */
 import { expect, jest, test } from "@jest/globals";
 import { readFileSync, writeFileSync } from "node:fs";
 import { AgentMetrics } from "../../src/agent/agent-metrics.ts";

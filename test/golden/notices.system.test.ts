@@ -34,7 +34,7 @@ const addAll = (set: Set<string>, ...members: string[]): void => {
   members.forEach((member) => set.add(member));
 };
 
-/** The operator's news of a guest whose probe `db` is in this state. */
+/** Sends the operator's report of a guest whose probe `db` is in this state. */
 function tellOfProbe(sites: PlayedSites, name: string, probe: Omit<ProbeStatus, "name">, slowdown?: Slowdown): void {
   const spec = { monitoring: monitoring.parse({ probes: [{ name: "db", port: 5432 }] }) };
   const status = {
@@ -98,7 +98,7 @@ const failures: Readonly<Record<IncidentCode, (sites: PlayedSites) => unknown>> 
   },
 };
 
-/** Plays a failure second by second, until people are to be told of it; with `mend`, until they are to be told of its end. */
+/** Simulates a failure second by second until it is notified; with `mend`, until its resolution is notified. */
 function play(fail: (sites: PlayedSites) => unknown, mend?: (sites: PlayedSites) => void): Incident {
   const sites = new PlayedSites(["shop-mail", "shop-orders", "shop-web"]);
   const settings = { sites: undefined, expects: ["operator", "monitoring"], hasOutside: false } as const;
@@ -129,7 +129,7 @@ const listEvents = (sites: PlayedSites): WatchdogEvent[] => [
   }),
 ];
 
-/** What the receiver of the page gets of these incidents, in their order. */
+/** Returns the notifications that the page's receiver gets for these incidents, in order. */
 async function deliverAll(page: string, rounds: readonly (readonly Incident[])[]): Promise<string[]> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-notices-"));
   const person = await WebReceiver.open();

@@ -1,4 +1,4 @@
-/** What `slow` and `advise` print, from the command line to an API server and back. UPDATE=1 writes the texts anew. */
+/** Golden output of `slow` and `advise` against a fake API server. UPDATE=1 rewrites the files. */
 import { afterAll, beforeAll, beforeEach, expect, jest, test } from "@jest/globals";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -60,7 +60,7 @@ beforeEach(() => {
   }
 });
 
-/** All that the command prints and says; an exit status other than 0 is the last line. */
+/** Returns stdout and stderr, with a non-zero exit status as the last line. */
 async function type(line: string): Promise<string> {
   const lines: string[] = [];
   const print = (more: readonly string[] | string): void => void lines.push(...[more].flat());
@@ -98,7 +98,7 @@ test("the lines that a guest without probes is offered are a spec that the API t
   expect(monitoring.parse(readPath(parse(lines), "spec", "monitoring")).probes).toHaveLength(1);
 });
 
-test("the figures of a quiet guest may be minutes old; older ones are stale, and nothing is offered on their word", async () => {
+test("steady metrics may be minutes old; older ones are stale, and yield no remedy", async () => {
   clock.mockReturnValue(nowMs + 10 * 60_000);
   expect(await type("slow cache")).toEqual(textWith("10m"));
   clock.mockReturnValue(nowMs + 60 * 60_000);
@@ -121,12 +121,12 @@ test("a cycle that nothing leads to is drawn, and each dependency once", async (
   expect((await type("slow")).match(/[├└]─/g)).toHaveLength(5);
 });
 
-test("who may not list guests is not told that a dependency is missing", async () => {
+test("a dependency is not reported as missing to a user who cannot list VMs", async () => {
   api.admit = ({ path }) => (/protectedvms(\?|$)/.test(path) ? "no lists" : undefined);
   expect(await type("slow web")).toMatch(/├─ orders-db +281 ms +Slow/);
 });
 
-test("what a status says cannot steer the terminal", async () => {
+test("status text cannot inject terminal escape sequences", async () => {
   const escaped = JSON.stringify(shop["orders-db"]).replaceAll(/node-[bc]|switchover/g, "$&\\u001b[2J");
   putVm("orders-db", JSON.parse(escaped) as object);
   const shown = (await Promise.all(["slow", "slow orders-db", "describe orders-db"].map(type))).join();
