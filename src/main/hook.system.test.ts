@@ -58,7 +58,7 @@ function spawnHook(args: readonly string[] = [], compileCache?: string, containe
 
 async function startHook(args: readonly string[] = [], compileCache?: string, container?: string): Promise<Hook> {
   const hook = spawnHook(args, compileCache, container);
-  while (!hook.said().includes("hook listens")) {
+  while (!hook.said().includes("hook listening")) {
     expect(hook.child.exitCode).toBeNull();
     await sleep(10);
   }

@@ -41,7 +41,7 @@ export const liveStates = {
       percent: 100,
       message: "waiting for the switch from node-b to node-c: the quorum does not answer",
     }),
-    says: "The guest stands still, waiting for the switch from node-b to node-c: the quorum does not answer.",
+    says: "The VM is paused, waiting for the switch from node-b to node-c: the quorum does not answer.",
   },
   "live-refused": {
     path,

@@ -130,7 +130,7 @@ const machineStates = {
     says: /^You cannot see the ProtectedVMs/,
   },
   "machines-changing": { path: "machines", arrange: withChange({}), says: "Continue changing web" },
-  machine: { path: "machines/shop/web", says: "If either node fails now, web keeps running and nobody notices." },
+  machine: { path: "machines/shop/web", says: "If either node fails now, web keeps running on the other one." },
   "machine-menu": { path: "machines/shop/web", act: openMore, says: "Change to HighAvailability" },
   "machine-question": {
     path: "machines/shop/web",
@@ -163,7 +163,7 @@ const machineStates = {
       await page.getByText("Waiting for the operator.").waitFor();
       changeSample(api, "ProtectedVM", "web", { metadata: { annotations: { "twinrun.dev/switchover-to": "node-d" } } });
     },
-    says: "Somebody else asked for node-d meanwhile.",
+    says: "Another user requested node-d meanwhile.",
   },
   "operation-not-admitted": {
     path: "machines/shop/web",
@@ -179,7 +179,7 @@ const machineStates = {
     act: (page) => page.getByText("All conditions").click(),
     says: "True (Reachable)",
   },
-  "machine-copying": { path: "machines/shop/orders-db", says: /A copy is being made on node-c: 62 %, about 74s left/ },
+  "machine-copying": { path: "machines/shop/orders-db", says: /Resyncing to node-c: 62 %, about 74s left/ },
   "machine-stalled": {
     path: "machines/bank/ledger",
     says: "ledger runs on node-b alone. If that node fails, it stops.",
@@ -265,7 +265,7 @@ const clusterStates = {
     says: /node-c must not be switched off yet/,
   },
   "nodes-forbidden": { path: "nodes", arrange: withoutRight("nodes"), says: /^You cannot see the Nodes/ },
-  sites: { path: "sites", says: "If either site is lost now, the protected guests go on in the other one." },
+  sites: { path: "sites", says: "If either site is lost now, the protected VMs continue at the other one." },
   "sites-broken": {
     path: "sites",
     arrange: (api) => {
@@ -299,7 +299,11 @@ const clusterStates = {
   },
   doctor: { path: "doctor", says: /the fallback tracker is softDirty/ },
   "doctor-bundle": { path: "doctor", act: pressing("Support bundle"), says: /^Secrets are never read/ },
-  "doctor-forbidden": { path: "doctor", arrange: withoutRight("nodes"), says: "ask as somebody who may read it" },
+  "doctor-forbidden": {
+    path: "doctor",
+    arrange: withoutRight("nodes"),
+    says: "retry as a user with permission to read it",
+  },
   "doctor-failed": {
     path: "doctor",
     arrange: (api) => void api.unknown.add(""),
@@ -322,7 +326,7 @@ const recoveryStates = {
     says: /^You cannot see the DRPolicies/,
   },
   points: { path: "machines/shop/web/points", says: "Test it at plant-hamburg" },
-  "points-late": { path: "machines/bank/ledger/points", says: /\(LinkTooSlow\), lasts for/ },
+  "points-late": { path: "machines/bank/ledger/points", says: /\(LinkTooSlow\), ongoing for/ },
   "points-none": { path: "machines/office/mail/points", says: "Send points" },
   "points-return": { path: "machines/plant/historian/points", arrange: withArrivals, says: "Failback to hamburg" },
   recover: { path: "recover?guest=shop/till&verb=start", says: "The vault records it, with your name." },

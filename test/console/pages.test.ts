@@ -87,7 +87,7 @@ describePages("the console's pages", (browser) => {
       status: { primary: { node: "node-c" }, standby: { node: "node-b" } },
     };
     changeSample(browser().api, "ProtectedVM", "web", moved);
-    await see(page, "The guest runs on node-c.");
+    await see(page, "The VM runs on node-c.");
     expect(said).toEqual([]);
   });
 

@@ -16,7 +16,7 @@ export const serviceStates = {
     act: (page) => page.getByText("The map as a list").click(),
     says: "This closes a cycle.",
   },
-  "services-none": { path: "services", says: "No machine has probes." },
+  "services-none": { path: "services", says: "No VM has probes." },
   "services-forbidden": {
     path: "services",
     arrange: (api) => void api.forbidden.add("protectedvms"),
@@ -41,7 +41,7 @@ export const serviceStates = {
       withProbes(api);
       changeSample(api, "ProtectedVM", "orders-db", buildMonitoredShop(Date.now() - 3_600_000)["orders-db"]);
     },
-    says: "and said then: slow.",
+    says: "last known state: slow.",
   },
   "machine-no-probes": {
     path: "machines/shop/web",

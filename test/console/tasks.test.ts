@@ -66,7 +66,7 @@ describePages("tasks in the console", (browser) => {
   test("after a refused live protection, a longer pause or a restart can be allowed", async () => {
     const { page, said } = await openState(browser(), "live-refused");
     await confirm(page, "Allow a longer pause");
-    await see(page, "It is tried again, with a pause of up to 1800 ms.");
+    await see(page, "Retrying with a pause of up to 1800 ms.");
     await confirm(page, "Restart it once");
     expect(findSample(browser().api, "ProtectedVM", "billing")).toMatchObject({
       metadata: { annotations: { "twinrun.dev/allow-restart": "true" } },
@@ -213,7 +213,7 @@ describePages("tasks in the console", (browser) => {
     await press(page, "Move plant/historian");
     await page.getByLabel("Type historian-2 to confirm").fill("historian-2");
     await page.keyboard.press("Enter");
-    await see(page, "On its way");
+    await see(page, "Recovering");
     expect(new URL(page.url()).pathname).toBe("/plant-hamburg/recovery");
     expect(parseProtectedVm(findSample(api, "ProtectedVM", "historian-2"), "it")).toMatchObject({
       metadata: { annotations: { "twinrun.dev/recovery-asked-by": "anna" } },
@@ -314,7 +314,7 @@ describePages("tasks in the console", (browser) => {
     await confirm(page, "Resume");
     await openMore(page);
     await confirm(page, "Change to HighAvailability");
-    await see(page, "If either node fails now, web boots on the other one with every write.");
+    await see(page, "If either node fails now, web boots on the other one with no disk writes lost.");
     expect(listChanges(api).filter((each) => each.startsWith("PUT"))).toEqual(
       ["pause", "unpause"].map((verb) => `PUT twinrun-guests/virtualmachineinstances/web-node-b/${verb}`),
     );

@@ -17,7 +17,7 @@ export const viewStates = {
   "machines-other-cluster": {
     path: "machines",
     act: clicking("Watch plant-hamburg"),
-    says: "1 needs somebody, 1 not protected yet, 1 not running, 2 protected.",
+    says: "1 needs attention, 1 not protected yet, 1 not running, 2 protected.",
   },
   "machine-details": {
     path: "machines/shop/web",
@@ -31,7 +31,7 @@ export const viewStates = {
     act: clicking("Events"),
     says: "The instance has started.",
   },
-  "machine-clearing": { path: "machines/bank/ledger", act: clicking("Clear them"), says: "Use it again?" },
+  "machine-clearing": { path: "machines/bank/ledger", act: clicking("Clear them"), says: "Return to service?" },
   "nodes-many-guests": {
     path: "nodes",
     arrange: (api) => {

@@ -36,7 +36,7 @@ describePages("the console's views", (browser) => {
     await see(page, "Events are unavailable.");
     await visit(page, "Nodes");
     await see(page, "The impact of its failure is unknown.");
-    expect(await page.getByText("No guest would stop").count()).toBe(0);
+    expect(await page.getByText("No VM would stop").count()).toBe(0);
   });
 
   test("the last hour is drawn also on a page that was opened before the VM ran", async () => {
@@ -76,18 +76,18 @@ describePages("the console's views", (browser) => {
     await others.getByText("Not watched.").waitFor();
     expect(second.requests).toEqual([]);
     await page.getByLabel("Cluster", { exact: true }).selectOption("plant-hamburg");
-    await see(page, "All that run survive the loss of any one node.");
-    await others.getByText("1 needs somebody, 1 not protected yet, 1 not running, 2 protected.").waitFor();
+    await see(page, "All running VMs would survive the loss of any one node.");
+    await others.getByText("1 needs attention, 1 not protected yet, 1 not running, 2 protected.").waitFor();
     await others.getByRole("link", { name: "plant-berlin" }).click();
     await others.getByText("plant-hamburg 3 protected.").waitFor();
     second.put(findSample(browser().api, "ProtectedVM", "ledger"));
-    await others.getByText("1 needs somebody, 3 protected.").waitFor();
+    await others.getByText("1 needs attention, 3 protected.").waitFor();
     await second.close();
-    await others.locator(".tw-cluster--unseen", { hasText: /Not responding[.] \d+s ago: 1 needs somebody/ }).waitFor();
+    await others.locator(".tw-cluster--unseen", { hasText: /Not responding[.] \d+s ago: 1 needs attention/ }).waitFor();
     expect(await readSentence(page)).toBe("2 of 5 would stop if their node failed now.");
     await page.getByLabel("Cluster", { exact: true }).selectOption("plant-hamburg");
     await see(page, NOT_KNOWN);
-    await others.getByText("1 needs somebody, 1 not protected yet").waitFor();
+    await others.getByText("1 needs attention, 1 not protected yet").waitFor();
     expect([...said, ...(await listDefects(page))]).toEqual([]);
   });
 
@@ -217,7 +217,7 @@ describePages("the console's views", (browser) => {
     const node = findNode(page, "node-c");
     await node.getByText(/^Its agent is ready[.] It last reported \w+ ago[.]$/).waitFor();
     await node.getByText("Standby of office/mail, shop/orders-db, shop/web.").waitFor();
-    await findNode(page, "node-a").getByText("not known while the node is not ready").waitFor();
+    await findNode(page, "node-a").getByText("unknown while the node is not ready").waitFor();
     changeSample(api, "Pod", "twinrun-agent-node-c", { status: { conditions: [] } });
     await node.getByText("Its agent is not ready.").waitFor();
     api.remove(findSample(api, "Pod", "twinrun-agent-node-d"));

@@ -1,5 +1,5 @@
 /**
- * The hook's edit of whole domains: hook/NAME.xml becomes hook/NAME.primary.xml and NAME.standby.xml. UPDATE=1 writes those again;
+ * The hook's edit of whole domains: hook/NAME.xml becomes hook/NAME.primary.xml and NAME.standby.xml. UPDATE=1 rewrites those;
  * the change is for a reviewer to see.
  *
  * kubevirt.xml is written as virt-launcher writes a domain (one line, as Go's encoder does it); libvirt.xml is what libvirt

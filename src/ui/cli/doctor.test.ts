@@ -318,7 +318,7 @@ describe("of the cluster", () => {
       facts: certificate(-365, -1),
       level: "failure",
       check: "Certificates",
-      says: /ended 24h ago/,
+      says: /expired 24h ago/,
     },
     {
       when: "a certificate that was not renewed",

@@ -13,12 +13,12 @@ const cases: readonly (readonly [string, ShownVm, object])[] = [
   [
     "a whole pair",
     buildShownVm(),
-    { tone: "good", word: "Protected", sentence: "If either node fails now, web keeps running and nobody notices." },
+    { tone: "good", word: "Protected", sentence: "If either node fails now, web keeps running on the other one." },
   ],
   [
     "a whole pair that boots anew",
     buildShownVm({ spec: { mode: "HighAvailability" } }),
-    { tone: "good", sentence: "If either node fails now, web boots on the other one with every write." },
+    { tone: "good", sentence: "If either node fails now, web boots on the other one with no disk writes lost." },
   ],
   [
     "a whole pair that could not fail over",
@@ -29,14 +29,14 @@ const cases: readonly (readonly [string, ShownVm, object])[] = [
           : each,
       ),
     }),
-    { tone: "needsYou", word: "No failover now", remedy: "no replica answers" },
+    { tone: "needsYou", word: "Failover blocked", remedy: "no replica answers" },
   ],
   [
     "a copy under way",
     buildShownVm({ conditions: [notReady], status: { resync: { percent: 62.9, leftBytes: 1, secondsLeft: 74 } } }),
     {
       tone: "mending",
-      sentence: "web runs on node-a alone. A copy is being made on node-b: 62 %, about 74s left.",
+      sentence: "web runs on node-a alone. Resyncing to node-b: 62 %, about 74s left.",
       remedy: undefined,
     },
   ],

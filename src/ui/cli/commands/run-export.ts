@@ -1,4 +1,4 @@
-/** `export`: writes a guest's disks to files. src/transfer/steps/disk-reading.ts copies them into raw files, which qemu-img converts. */
+/** `export`: src/transfer/steps/disk-reading.ts copies a guest's disks into raw files, which qemu-img converts. */
 import { access, constants, open, rename, rm, stat } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
 import { type ShownVm } from "../../../cluster/core/objects/vm-views.ts";

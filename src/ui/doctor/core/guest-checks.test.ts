@@ -54,8 +54,8 @@ test.each([
 });
 
 test.each([
-  { useEmulation: true, cpu: { cores: 4 }, says: ["4 processors"] },
-  { useEmulation: true, cpu: { sockets: 2, threads: 2 }, says: ["4 processors"] },
+  { useEmulation: true, cpu: { cores: 4 }, says: ["4 CPUs"] },
+  { useEmulation: true, cpu: { sockets: 2, threads: 2 }, says: ["4 CPUs"] },
   { useEmulation: true, cpu: { cores: 1 }, says: [] },
   { useEmulation: undefined, cpu: { cores: 4 }, says: [] },
 ])(

@@ -109,7 +109,7 @@ function checkFaults({ metadata, status }: ShownVm): readonly Finding[] {
     switch (state) {
       case "Isolated": {
         const clear = `${remedy}; then kubectl twinrun faults clear ${name} ${node}/${component} -n ${namespace}`;
-        return [failure("Faults", `${component} of ${node} is isolatedafter repeated faults: ${message}`, clear)];
+        return [failure("Faults", `${component} of ${node} is isolated after repeated faults: ${message}`, clear)];
       }
       case "OutOfService":
         return [warning("Faults", `${component} of ${node} is out of service: ${message}`, remedy)];

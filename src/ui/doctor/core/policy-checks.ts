@@ -73,7 +73,7 @@ function checkPoints(policy: ShownPolicy): Finding {
     ? ok(check, found.message ?? "")
     : warning(
         check,
-        `too oldor missing: ${found.message ?? ""}`,
+        `too old or missing: ${found.message ?? ""}`,
         "docs/troubleshooting/conditions.md gives the fix for each reason",
       );
 }

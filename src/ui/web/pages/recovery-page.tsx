@@ -80,7 +80,7 @@ function Arrivals({ vms }: { readonly vms: readonly ShownVm[] }): ReactNode {
               {vm.spec?.recoverFrom?.use === "Test" ? (
                 <OperationButton operation={endProtection(cluster, vm)} vm={vm} onSent={() => undefined} />
               ) : (
-                (summary.tone === "good" || summary.word === "Returning") && (
+                (summary.tone === "good" || summary.word === "Failing back") && (
                   <PageLink to={{ tag: "points", namespace, name }} className="pf-v6-c-button pf-m-secondary">
                     Fail back {name}
                   </PageLink>
