@@ -1,6 +1,7 @@
 /*
- * Dirty page tracking by QEMU's own dirty log, the one that live migration uses. KVM, TCG and QEMU's devices all feed it, so it needs
- * no feature of the host's kernel, and swap does not affect it. A disk read is logged when it completes, also with O_DIRECT.
+ * Dirty page tracking by QEMU's own dirty log, the one that live migration uses. KVM, TCG and QEMU's devices all feed it, so it
+ * needs no feature of the host's kernel, and swap does not affect it. A disk read is logged when it completes, also with
+ * O_DIRECT.
  *
  * The engine (dirty-log.ts) and the shim share the memfd "twinrun-dirty-log":
  *
@@ -8,9 +9,9 @@
  *   HEADER_BYTES   `groups_count` summary words; bit n of word g is set if word 32 g + n of the bitmap may be nonzero
  *   after them     the bitmap: 32 words for each group, one bit for each page
  *
- * A sync moves dirty bits from QEMU to the bitmap, in QEMU's main thread. It happens on request, and when QEMU opens the FIFO of a
- * checkpoint: by then the VM is paused and its disks are drained. The shim sets a word before its summary bit, and the engine clears
- * them in the opposite order, so neither needs a lock.
+ * A sync moves dirty bits from QEMU to the bitmap, in QEMU's main thread. It happens on request, and when QEMU opens the FIFO
+ * of a checkpoint: by then the VM is paused and its disks are drained. The shim sets a word before its summary bit, and the
+ * engine clears them in the opposite order, so neither needs a lock.
  *
  * QEMU does not log its own writes to flash and to some device buffers. So small blocks are compared with a copy instead.
  *
@@ -49,21 +50,22 @@ _Static_assert(offsetof(struct header, blocks) == 48 && sizeof(struct header) <=
 enum { DIRTY_MEMORY_MIGRATION = 2, GLOBAL_DIRTY_MIGRATION = 1 << 0, GLOBAL_DIRTY_LIMIT = 1 << 2 };
 struct snapshot { uint64_t start, end, words[]; };
 
-extern unsigned global_dirty_tracking OF_QEMU;
-extern bool tcg_allowed OF_QEMU;
-extern void memory_global_dirty_log_start(unsigned flags, void **error) OF_QEMU; /* `error` is ignored before QEMU 9.1. */
-extern void memory_global_dirty_log_stop(unsigned flags) OF_QEMU;
-extern struct snapshot *memory_region_snapshot_and_clear_dirty(void *region, uint64_t at, uint64_t bytes, unsigned client) OF_QEMU;
-extern void memory_region_set_dirty(void *region, uint64_t at, uint64_t bytes) OF_QEMU;
-extern void *memory_region_from_host(void *address, uint64_t *offset) OF_QEMU;
-extern void *qemu_ram_block_from_host(void *address, bool round_offset, uint64_t *offset) OF_QEMU;
-extern uint64_t qemu_ram_get_offset(void *block) OF_QEMU;
-extern uint64_t qemu_ram_get_used_length(void *block) OF_QEMU;
-extern void qemu_set_fd_handler(int fd, void (*on_read)(void *), void (*on_write)(void *), void *opaque) OF_QEMU;
-extern bool runstate_is_running(void) OF_QEMU;
-extern void pause_all_vcpus(void) OF_QEMU;
-extern void resume_all_vcpus(void) OF_QEMU;
-extern void g_free(void *memory) OF_QEMU;
+extern unsigned global_dirty_tracking QEMU_SYMBOL;
+extern bool tcg_allowed QEMU_SYMBOL;
+extern void memory_global_dirty_log_start(unsigned flags, void **error) QEMU_SYMBOL; /* `error` is ignored before QEMU 9.1. */
+extern void memory_global_dirty_log_stop(unsigned flags) QEMU_SYMBOL;
+extern struct snapshot *memory_region_snapshot_and_clear_dirty(void *region, uint64_t at, uint64_t bytes,
+  unsigned client) QEMU_SYMBOL;
+extern void memory_region_set_dirty(void *region, uint64_t at, uint64_t bytes) QEMU_SYMBOL;
+extern void *memory_region_from_host(void *address, uint64_t *offset) QEMU_SYMBOL;
+extern void *qemu_ram_block_from_host(void *address, bool round_offset, uint64_t *offset) QEMU_SYMBOL;
+extern uint64_t qemu_ram_get_offset(void *block) QEMU_SYMBOL;
+extern uint64_t qemu_ram_get_used_length(void *block) QEMU_SYMBOL;
+extern void qemu_set_fd_handler(int fd, void (*on_read)(void *), void (*on_write)(void *), void *opaque) QEMU_SYMBOL;
+extern bool runstate_is_running(void) QEMU_SYMBOL;
+extern void pause_all_vcpus(void) QEMU_SYMBOL;
+extern void resume_all_vcpus(void) QEMU_SYMBOL;
+extern void g_free(void *memory) QEMU_SYMBOL;
 
 static int memfd;
 static struct header *header;
@@ -81,12 +83,12 @@ struct ram { void *region; uint64_t offset, pages; };
 
 /* Looked up for each use, because a block can be resized or unplugged. */
 static bool find_ram(const struct block *block, struct ram *ram) {
-  uint64_t within;
-  void *address = (void *)(uintptr_t)block->address, *found = qemu_ram_block_from_host(address, false, &within);
-  if (found == NULL || within != 0) {
+  uint64_t offset;
+  void *address = (void *)(uintptr_t)block->address, *found = qemu_ram_block_from_host(address, false, &offset);
+  if (found == NULL || offset != 0) {
     return false;
   }
-  ram->region = memory_region_from_host(address, &within);
+  ram->region = memory_region_from_host(address, &offset);
   ram->offset = qemu_ram_get_offset(found);
   ram->pages = qemu_ram_get_used_length(found) / PAGE_BYTES;
   return ram->pages > 0 && ram->pages <= block->pages;
@@ -107,7 +109,7 @@ static void mark_last_page(const struct ram *ram) {
 }
 
 /* Clears the block's log, and returns whether its last page was dirty. */
-static bool take_last_page(const struct ram *ram) {
+static bool test_and_clear_last_page(const struct ram *ram) {
   struct snapshot *snapshot = take_snapshot(ram);
   bool is_dirty = snapshot != NULL && (snapshot->words[(ram->pages - 1) / 64] >> (ram->pages - 1) % 64 & 1);
   g_free(snapshot);
@@ -162,7 +164,7 @@ static bool sync_block(const struct block *block, uint8_t *copy) {
   if (!(block->flags & BLOCK_CANARY)) {
     return true;
   }
-  bool has_canary = take_last_page(&ram);
+  bool has_canary = test_and_clear_last_page(&ram);
   mark_last_page(&ram);
   return has_canary;
 }
@@ -218,8 +220,8 @@ static bool allocate_buffers(void) {
 }
 
 /*
- * The loader checks neither signatures nor structures, so the log needs a self-test: a marked page is found, and in ROM, which the
- * VM cannot write, it is found only once. This also clears the log, in which all pages begin as dirty.
+ * The loader checks neither signatures nor structures, so the log needs a self-test: a marked page is found, and in ROM, which
+ * the VM cannot write, it is found only once. This also clears the log, in which all pages begin as dirty.
  */
 static bool passes_self_test(const struct block *block) {
   struct ram ram;
@@ -229,9 +231,9 @@ static bool passes_self_test(const struct block *block) {
   if (block->flags == BLOCK_COMPARED) {
     return true;
   }
-  take_last_page(&ram);
+  test_and_clear_last_page(&ram);
   mark_last_page(&ram);
-  return take_last_page(&ram) && !((block->flags & BLOCK_CANARY) && take_last_page(&ram));
+  return test_and_clear_last_page(&ram) && !((block->flags & BLOCK_CANARY) && test_and_clear_last_page(&ram));
 }
 
 static enum status start_log(void) {
@@ -304,7 +306,7 @@ static bool has_symbols(void) {
     && resume_all_vcpus && g_free;
 }
 
-void offer_dirty_log(void) {
+void init_dirty_log(void) {
   memfd = memfd_create("twinrun-dirty-log", MFD_CLOEXEC);
   int request_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
   void *at = memfd < 0 || request_fd < 0 || ftruncate(memfd, HEADER_BYTES) != 0 ? MAP_FAILED

@@ -13,17 +13,17 @@
  * After a takeover every clock is advanced by the time since `state_taken_at`, the capture time of the loaded state on this
  * host's clock. set_tsc is needed because KVM ignores a restored TSC that is within a second of its own.
  *
- * Pauses caused by a user or a disk error are not compensated. Compensation is capped at MADE_UP_NS_MAX, because timekeeping in
- * Linux before 6.10 supports only jumps of less than ten minutes.
+ * Pauses caused by a user or a disk error are not compensated. Compensation is capped at COMPENSATION_NS_MAX, because
+ * timekeeping in Linux before 6.10 supports only jumps of less than ten minutes.
  *
  * Only symbols that QEMU exports to its modules are used. The offsets in `timers_state` are located by value. Without a unique
- * match nothing is written, and `clock` is set to CLOCK_LOSES.
+ * match nothing is written, and `clock` is set to CLOCK_UNCOMPENSATED.
  */
 #include "shim.h"
 #ifndef __x86_64__
 /* Only x86 clocks are supported. */
-void keep_guest_clock(void) {
-  shared->clock = CLOCK_LOSES;
+void init_clock_compensation(void) {
+  shared->clock = CLOCK_UNCOMPENSATED;
 }
 #else
 #include <limits.h>
@@ -35,21 +35,21 @@ void keep_guest_clock(void) {
 #include <time.h>
 #include <unistd.h>
 
-#define MADE_UP_NS_MAX 300000000000ll
-enum { STATE_WORDS = 12, SLACK = 100000, MSR_TSC = 0x10 };
+#define COMPENSATION_NS_MAX 300000000000ll
+enum { STATE_WORDS = 12, TOLERANCE = 100000, MSR_TSC = 0x10 };
 
-extern int64_t timers_state[STATE_WORDS] OF_QEMU;
-extern const char RunState_lookup[] OF_QEMU;
-extern const char *qapi_enum_lookup(const void *lookup, int value) OF_QEMU;
-extern int64_t cpu_get_clock(void) OF_QEMU;
-extern int64_t cpu_get_ticks(void) OF_QEMU;
-extern void *qemu_add_vm_change_state_handler_prio(void (*callback)(void *, bool, int), void *opaque, int priority) OF_QEMU;
+extern int64_t timers_state[STATE_WORDS] QEMU_SYMBOL;
+extern const char RunState_lookup[] QEMU_SYMBOL;
+extern const char *qapi_enum_lookup(const void *lookup, int value) QEMU_SYMBOL;
+extern int64_t cpu_get_clock(void) QEMU_SYMBOL;
+extern int64_t cpu_get_ticks(void) QEMU_SYMBOL;
+extern void *qemu_add_vm_change_state_handler_prio(void (*callback)(void *, bool, int), void *opaque, int priority) QEMU_SYMBOL;
 
-struct clock { int64_t *offset, kept; };
+struct clock { int64_t *offset, saved; };
 static struct clock time_clock, tick_clock;
 static struct { int64_t ns, ticks; } started;
-static bool is_ours;                                  /* The guest was paused by a checkpoint or by the engine. */
-static enum { SET, LEAVE } kvmclock;                  /* Whether QEMU's KVM_SET_CLOCK is applied. */
+static bool is_own_pause;                             /* The guest was paused by a checkpoint or by the engine. */
+static enum { SET, SKIP } kvmclock;                   /* Whether QEMU's KVM_SET_CLOCK is applied. */
 static int64_t kvmclock_lost;
 static uint64_t kvmclock_at_stop;
 static bool is_tsc_set;
@@ -64,15 +64,15 @@ static int64_t read_ticks(void) {
   return (int64_t)__builtin_ia32_rdtsc();
 }
 
-static int64_t limit(int64_t lost) {
-  return lost < 0 ? 0 : lost < MADE_UP_NS_MAX ? lost : MADE_UP_NS_MAX;
+static int64_t clamp_lost(int64_t lost) {
+  return lost < 0 ? 0 : lost < COMPENSATION_NS_MAX ? lost : COMPENSATION_NS_MAX;
 }
 
 /* Finds the only word that equals the guest clock minus the host clock. Both clocks must be running. */
 static int64_t *find_offset(int64_t (*read_guest)(void), int64_t (*read_host)(void)) {
   int64_t *found = NULL, before = read_host(), guest = read_guest(), after = read_host();
   for (int64_t *word = timers_state; word < timers_state + STATE_WORDS; word++) {
-    if (*word >= guest - after - SLACK && *word <= guest - before + SLACK) {
+    if (*word >= guest - after - TOLERANCE && *word <= guest - before + TOLERANCE) {
       if (found != NULL) {
         return NULL;
       }
@@ -82,7 +82,7 @@ static int64_t *find_offset(int64_t (*read_guest)(void), int64_t (*read_host)(vo
   return found;
 }
 
-static void put_forward(int64_t ns) {
+static void advance_clocks(int64_t ns) {
   double ticks_per_ns = (double)(read_ticks() - started.ticks) / (double)(read_ns() - started.ns);
   *time_clock.offset += ns;
   *tick_clock.offset += (int64_t)((double)ns * ticks_per_ns);
@@ -96,48 +96,48 @@ static bool find_offsets(void) {
   return time_clock.offset != NULL && tick_clock.offset != NULL;
 }
 
-static void go_on(void) {
-  int64_t lost = time_clock.kept - *time_clock.offset;
+static void on_resume(void) {
+  int64_t lost = time_clock.saved - *time_clock.offset;
   if (shared->state_taken_at != 0) {
-    kvmclock_lost = limit(read_ns() - (int64_t)shared->state_taken_at);
-    put_forward(kvmclock_lost);
-  } else if (is_ours && lost > MADE_UP_NS_MAX) {
-    kvmclock_lost = MADE_UP_NS_MAX;
-    put_forward(MADE_UP_NS_MAX);
-  } else if (is_ours) {
-    kvmclock = LEAVE;
-    *time_clock.offset = time_clock.kept;
-    *tick_clock.offset = tick_clock.kept;
+    kvmclock_lost = clamp_lost(read_ns() - (int64_t)shared->state_taken_at);
+    advance_clocks(kvmclock_lost);
+  } else if (is_own_pause && lost > COMPENSATION_NS_MAX) {
+    kvmclock_lost = COMPENSATION_NS_MAX;
+    advance_clocks(COMPENSATION_NS_MAX);
+  } else if (is_own_pause) {
+    kvmclock = SKIP;
+    *time_clock.offset = time_clock.saved;
+    *tick_clock.offset = tick_clock.saved;
   }
-  time_clock.kept = *time_clock.offset;
-  tick_clock.kept = *tick_clock.offset;
+  time_clock.saved = *time_clock.offset;
+  tick_clock.saved = *tick_clock.offset;
 }
 
 /* In QEMU's main thread, under its big lock. */
 static void on_state_change(void *opaque, bool running, int state) {
   (void)opaque;
   if (!running) {
-    is_ours = shared->own_stop || strcmp(qapi_enum_lookup(RunState_lookup, state), "save-vm") == 0;
+    is_own_pause = shared->own_stop || strcmp(qapi_enum_lookup(RunState_lookup, state), "save-vm") == 0;
     return;
   }
   kvmclock = SET;
   kvmclock_lost = 0;
   if (find_offsets()) {
-    go_on();
+    on_resume();
   } else {
-    shared->clock = CLOCK_LOSES;
+    shared->clock = CLOCK_UNCOMPENSATED;
   }
-  is_ours = false;
+  is_own_pause = false;
   shared->state_taken_at = 0;
 }
 
-void keep_guest_clock(void) {
+void init_clock_compensation(void) {
   if (!timers_state || !RunState_lookup || !qapi_enum_lookup || !cpu_get_clock || !cpu_get_ticks
       || !qemu_add_vm_change_state_handler_prio) {
-    shared->clock = CLOCK_LOSES;
+    shared->clock = CLOCK_UNCOMPENSATED;
     return;
   }
-  shared->clock = CLOCK_KEPT;
+  shared->clock = CLOCK_COMPENSATED;
   started.ns = read_ns();
   started.ticks = read_ticks();
   qemu_add_vm_change_state_handler_prio(on_state_change, NULL, INT_MIN);
@@ -145,25 +145,25 @@ void keep_guest_clock(void) {
 
 /* ---- KVM ---- */
 
-static int call(int fd, unsigned long request, void *argument) {
+static int raw_ioctl(int fd, unsigned long request, void *argument) {
   return (int)syscall(SYS_ioctl, fd, request, argument);
 }
 
 /* Sets KVM's TSC to the value that QEMU is about to restore, so that all vCPUs get the same offset. */
-static void set_tsc(int vcpu, uint64_t wanted) {
-  struct { struct kvm_msrs head; struct kvm_msr_entry entry; } own = { .head.nmsrs = 1, .entry.index = MSR_TSC };
+static void set_tsc(int vcpu, uint64_t desired) {
+  struct { struct kvm_msrs head; struct kvm_msr_entry entry; } current = { .head.nmsrs = 1, .entry.index = MSR_TSC };
   uint64_t offset;
   struct kvm_device_attr attribute = { .group = KVM_VCPU_TSC_CTRL, .attr = KVM_VCPU_TSC_OFFSET, .addr = (uintptr_t)&offset };
-  if (call(vcpu, KVM_GET_DEVICE_ATTR, &attribute) == 0 && call(vcpu, KVM_GET_MSRS, &own) == 1) {
-    offset += wanted - own.entry.data;
-    call(vcpu, KVM_SET_DEVICE_ATTR, &attribute);
+  if (raw_ioctl(vcpu, KVM_GET_DEVICE_ATTR, &attribute) == 0 && raw_ioctl(vcpu, KVM_GET_MSRS, &current) == 1) {
+    offset += desired - current.entry.data;
+    raw_ioctl(vcpu, KVM_SET_DEVICE_ATTR, &attribute);
   }
 }
 
-static void put_tsc_forward(int vcpu, struct kvm_msrs *msrs) {
+static void advance_tsc(int vcpu, struct kvm_msrs *msrs) {
   for (struct kvm_msr_entry *entry = msrs->entries; entry < msrs->entries + msrs->nmsrs; entry++) {
     if (entry->index == MSR_TSC) {
-      int64_t khz = call(vcpu, KVM_GET_TSC_KHZ, NULL), lost = limit(read_ns() - (int64_t)shared->state_taken_at);
+      int64_t khz = raw_ioctl(vcpu, KVM_GET_TSC_KHZ, NULL), lost = clamp_lost(read_ns() - (int64_t)shared->state_taken_at);
       entry->data += khz > 0 ? (uint64_t)(lost / 1000 * khz / 1000) : 0;
       if (!is_tsc_set) {
         set_tsc(vcpu, entry->data);
@@ -174,8 +174,8 @@ static void put_tsc_forward(int vcpu, struct kvm_msrs *msrs) {
 }
 
 static int get_kvmclock(int fd, struct kvm_clock_data *data) {
-  int result = call(fd, KVM_GET_CLOCK, data);
-  if (result >= 0 && is_ours) {
+  int result = raw_ioctl(fd, KVM_GET_CLOCK, data);
+  if (result >= 0 && is_own_pause) {
     data->clock = kvmclock_at_stop;
   } else if (result >= 0) {
     kvmclock_at_stop = data->clock;
@@ -184,9 +184,9 @@ static int get_kvmclock(int fd, struct kvm_clock_data *data) {
 }
 
 static int set_kvmclock(int fd, const struct kvm_clock_data *data) {
-  struct kvm_clock_data later = *data;
-  later.clock += (uint64_t)kvmclock_lost;
-  return kvmclock == LEAVE ? 0 : call(fd, KVM_SET_CLOCK, &later);
+  struct kvm_clock_data advanced = *data;
+  advanced.clock += (uint64_t)kvmclock_lost;
+  return kvmclock == SKIP ? 0 : raw_ioctl(fd, KVM_SET_CLOCK, &advanced);
 }
 
 int ioctl(int fd, unsigned long request, ...) {
@@ -194,7 +194,7 @@ int ioctl(int fd, unsigned long request, ...) {
   va_start(rest, request);
   void *argument = va_arg(rest, void *);
   va_end(rest);
-  if (shared && shared->clock == CLOCK_KEPT) {
+  if (shared && shared->clock == CLOCK_COMPENSATED) {
     if (request == KVM_GET_CLOCK) {
       return get_kvmclock(fd, argument);
     }
@@ -202,9 +202,9 @@ int ioctl(int fd, unsigned long request, ...) {
       return set_kvmclock(fd, argument);
     }
     if (request == KVM_SET_MSRS && shared->state_taken_at != 0) {
-      put_tsc_forward(fd, argument);
+      advance_tsc(fd, argument);
     }
   }
-  return call(fd, request, argument);
+  return raw_ioctl(fd, request, argument);
 }
 #endif

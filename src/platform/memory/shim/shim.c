@@ -5,10 +5,10 @@
  *      dropped. Only the engine releases buffered packets, so none leave if the engine dies.
  *   2. Guest memory: records its mappings and exports QEMU's dirty log (dirty-log.c). As a fallback it opens a userfaultfd, which
  *      the engine duplicates with pidfd_getfd to register and scan the memory.
- *   3. Event filter: while `quiet` is set, hides each checkpoint's STOP and RESUME events from QEMU's monitors.
- *   4. Shutdown filter: while `button_only` is set, rejects libvirt's shutdown through the guest agent.
+ *   3. Event filter: while `quiet` is set, hides each checkpoint's STOP and RESUME events from QEMU's monitors (qmp-filter.c).
+ *   4. Shutdown filter: while `button_only` is set, rejects libvirt's shutdown through the guest agent (qmp-filter.c).
  *   5. Clock compensation across checkpoints and takeovers: guest-clock.c.
- *   6. Resume filter: while `may_run` is MAY_RUN_NO, rejects libvirt's `cont`.
+ *   6. Resume filter: while `may_run` is MAY_RUN_NO, rejects libvirt's `cont` (qmp-filter.c).
  *   7. Free page reporting: prevents QEMU from discarding the reported pages.
  *   8. Shorter checkpoint pauses: virtio-queues.c and virtio-notifiers.c.
  *
@@ -43,12 +43,10 @@
 #include <sys/eventfd.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
-#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <sys/uio.h>
-#include <sys/un.h>
 #include <time.h>
 #include <unistd.h>
 #include "shim.h"
@@ -58,7 +56,7 @@
 struct shared *shared;
 static uint8_t *ring;
 /* The balloon has free page reporting. */
-static bool keeps_pages;
+static bool ignores_discards;
 /* The file behind each of `shared->mappings`; zeros for anonymous memory. */
 static struct { dev_t device; ino_t inode; } mapped_files[MAPPINGS];
 
@@ -79,7 +77,7 @@ static void open_userfaultfd(void) {
   }
 }
 
-static bool is_wanted(void) {
+static bool is_enabled(void) {
   const char *name = program_invocation_short_name, *env = getenv("TWINRUN_SHIM");
   return strncmp(name, "qemu-system", 11) == 0 || strncmp(name, "qemu-kvm", 8) == 0 || (env && strcmp(env, "1") == 0);
 }
@@ -111,10 +109,10 @@ static uint32_t parse_ring_bytes(const char *text) {
 
 /* glibc passes the arguments of main to constructors. */
 __attribute__((constructor)) static void start(int count, char **arguments) {
-  if (!is_wanted()) {
+  if (!is_enabled()) {
     return;
   }
-  keeps_pages = count > 0 && has_page_reporting(arguments);
+  ignores_discards = count > 0 && has_page_reporting(arguments);
   unsetenv("TWINRUN_SHIM"); /* Do not activate the shim in QEMU's helper programs. */
   const char *output = getenv("TWINRUN_OUTPUT");
   uint32_t ring_bytes = parse_ring_bytes(getenv("TWINRUN_RING_BYTES"));
@@ -127,18 +125,18 @@ __attribute__((constructor)) static void start(int count, char **arguments) {
   if (at == MAP_FAILED) {
     return;
   }
-  struct shared *fresh = at;
-  fresh->version = VERSION;
-  fresh->ring_bytes = ring_bytes;
-  fresh->ring_offset = RING_OFFSET;
-  fresh->mode = !output ? MODE_OPEN
+  struct shared *state = at;
+  state->version = VERSION;
+  state->ring_bytes = ring_bytes;
+  state->ring_offset = RING_OFFSET;
+  state->mode = !output ? MODE_OPEN
     : strcmp(output, "held") == 0 ? MODE_HELD
     : strcmp(output, "closed") == 0 ? MODE_CLOSED : MODE_OPEN;
-  fresh->userfaultfd = -1;
-  fresh->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+  state->userfaultfd = -1;
+  state->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
   ring = (uint8_t *)at + RING_OFFSET;
-  shared = fresh;
-  __atomic_store_n(&fresh->magic, MAGIC, __ATOMIC_RELEASE); /* Written last, to publish the other fields. */
+  shared = state;
+  __atomic_store_n(&state->magic, MAGIC, __ATOMIC_RELEASE); /* Written last, to publish the other fields. */
 }
 
 /* ---- 1. output gate ---- */
@@ -148,7 +146,7 @@ static bool is_tap(int fd) {
   return syscall(SYS_fstat, fd, &info) == 0 && S_ISCHR(info.st_mode) && info.st_rdev == makedev(10, 200);
 }
 
-static bool take_lock(void) {
+static bool try_lock(void) {
   for (int tries = 0; tries < 2000; tries++) {
     uint32_t expected = LOCK_FREE;
     if (__atomic_compare_exchange_n(&shared->lock, &expected, LOCK_QEMU, false, __ATOMIC_SEQ_CST, __ATOMIC_RELAXED)) {
@@ -160,16 +158,16 @@ static bool take_lock(void) {
 }
 
 /* QEMU retries as soon as the tap is writable, which it always is. The short sleep avoids a busy loop. */
-static ssize_t refuse(void) {
+static ssize_t retry_later(void) {
   nanosleep(&(struct timespec){ .tv_nsec = 200000 }, NULL);
   errno = EAGAIN;
   return -1;
 }
 
-static bool hold(int fd, const struct iovec *iov, int count, uint32_t bytes) {
-  uint32_t head = shared->head, size = shared->ring_bytes, need = 8 + ((bytes + 7) & ~7u);
-  uint32_t to_end = size - (head & (size - 1)), skip = need > to_end ? to_end : 0;
-  if (need + skip > size - (head - __atomic_load_n(&shared->tail, __ATOMIC_SEQ_CST))) {
+static bool buffer_packet(int fd, const struct iovec *iov, int count, uint32_t bytes) {
+  uint32_t head = shared->head, size = shared->ring_bytes, needed = 8 + ((bytes + 7) & ~7u);
+  uint32_t to_end = size - (head & (size - 1)), skip = needed > to_end ? to_end : 0;
+  if (needed + skip > size - (head - __atomic_load_n(&shared->tail, __ATOMIC_SEQ_CST))) {
     __atomic_add_fetch(&shared->full, 1, __ATOMIC_RELAXED);
     return false;
   }
@@ -186,11 +184,11 @@ static bool hold(int fd, const struct iovec *iov, int count, uint32_t bytes) {
     at += iov[i].iov_len;
   }
   __atomic_add_fetch(&shared->packets_in, 1, __ATOMIC_RELAXED);
-  __atomic_store_n(&shared->head, head + need, __ATOMIC_SEQ_CST);
+  __atomic_store_n(&shared->head, head + needed, __ATOMIC_SEQ_CST);
   return true;
 }
 
-static bool passes(uint32_t mode) {
+static bool is_gate_open(uint32_t mode) {
   struct timespec now;
   if (mode != MODE_LEASED || shared->head != __atomic_load_n(&shared->tail, __ATOMIC_SEQ_CST)
       || clock_gettime(CLOCK_MONOTONIC, &now) != 0) {
@@ -210,18 +208,18 @@ static void wake_engine(void) {
   }
 }
 
-static ssize_t gate(int fd, const struct iovec *iov, int count) {
+static ssize_t gate_packet(int fd, const struct iovec *iov, int count) {
   size_t bytes = 0;
   for (int i = 0; i < count; i++) {
     bytes += iov[i].iov_len;
   }
-  if (!take_lock()) {
-    return refuse();
+  if (!try_lock()) {
+    return retry_later();
   }
   ssize_t result = (ssize_t)bytes;
-  bool refused = false;
+  bool is_full = false;
   uint32_t mode = __atomic_load_n(&shared->mode, __ATOMIC_SEQ_CST);
-  if (passes(mode)) {
+  if (is_gate_open(mode)) {
     result = syscall(SYS_writev, fd, iov, count);
   } else if (mode == MODE_CLOSED) {
     __atomic_add_fetch(&shared->dropped, 1, __ATOMIC_RELAXED);
@@ -229,32 +227,32 @@ static ssize_t gate(int fd, const struct iovec *iov, int count) {
     errno = EMSGSIZE;
     result = -1;
   } else {
-    refused = !hold(fd, iov, count, (uint32_t)bytes);
+    is_full = !buffer_packet(fd, iov, count, (uint32_t)bytes);
   }
   int error = errno;
-  if (result >= 0 && !refused && mode != MODE_CLOSED) {
+  if (result >= 0 && !is_full && mode != MODE_CLOSED) {
     __atomic_store_n(&shared->packets_sent, shared->packets_sent + 1, __ATOMIC_RELAXED); /* The lock admits one writer. */
   }
   __atomic_store_n(&shared->lock, LOCK_FREE, __ATOMIC_SEQ_CST);
   wake_engine();
   errno = error;
-  return refused ? refuse() : result;
+  return is_full ? retry_later() : result;
 }
 
 ssize_t writev(int fd, const struct iovec *iov, int count) {
-  return shared && is_tap(fd) ? gate(fd, iov, count) : syscall(SYS_writev, fd, iov, count);
+  return shared && is_tap(fd) ? gate_packet(fd, iov, count) : syscall(SYS_writev, fd, iov, count);
 }
 
 ssize_t write(int fd, const void *from, size_t bytes) {
   /* Shorter than an Ethernet header: mostly eventfds, which are too frequent for an fstat each. */
-  return shared && bytes >= 14 && is_tap(fd) ? gate(fd, &(struct iovec){ (void *)from, bytes }, 1)
+  return shared && bytes >= 14 && is_tap(fd) ? gate_packet(fd, &(struct iovec){ (void *)from, bytes }, 1)
     : syscall(SYS_write, fd, from, bytes);
 }
 
 /* ---- 2. guest memory ---- */
 
 /* RAM blocks are recognized by MAP_FIXED: QEMU reserves address space first and then maps each block into it. */
-static void note_mapping(void *address, size_t bytes, int prot, int flags, int fd) {
+static void record_mapping(void *address, size_t bytes, int prot, int flags, int fd) {
   if (!shared || !(flags & MAP_FIXED) || !(prot & PROT_WRITE)) {
     return;
   }
@@ -262,8 +260,8 @@ static void note_mapping(void *address, size_t bytes, int prot, int flags, int f
     open_userfaultfd(); /* Not in start(): with -daemonize the memory belongs to the forked child. */
   }
   if (shared->clock == CLOCK_UNKNOWN) {
-    keep_guest_clock();
-    offer_dirty_log();
+    init_clock_compensation();
+    init_dirty_log();
     skip_unused_queues();
     disable_idle_ioeventfds();
   }
@@ -294,7 +292,7 @@ static void note_mapping(void *address, size_t bytes, int prot, int flags, int f
 void *mmap(void *address, size_t bytes, int prot, int flags, int fd, off_t offset) {
   void *at = (void *)syscall(SYS_mmap, address, bytes, prot, flags, fd, offset);
   if (at != MAP_FAILED) {
-    note_mapping(at, bytes, prot, flags, fd);
+    record_mapping(at, bytes, prot, flags, fd);
   }
   return at;
 }
@@ -316,7 +314,7 @@ static const struct mapping *find_mapping(const void *address) {
 int madvise(void *address, size_t bytes, int advice) {
   const struct mapping *mapping = find_mapping(address);
   bool is_discard = advice == MADV_DONTNEED || advice == MADV_REMOVE;
-  if (mapping != NULL && (advice == MADV_HUGEPAGE ? mapping->flags & MAPPING_SHARED : is_discard && keeps_pages)) {
+  if (mapping != NULL && (advice == MADV_HUGEPAGE ? mapping->flags & MAPPING_SHARED : is_discard && ignores_discards)) {
     return 0;
   }
   return (int)syscall(SYS_madvise, address, bytes, advice);
@@ -330,184 +328,6 @@ int munmap(void *address, size_t bytes) {
     }
   }
   return (int)syscall(SYS_munmap, address, bytes);
-}
-
-/* ---- 3. event filter ---- */
-
-/*
- * A STOP event is buffered until its cause is known. A checkpoint's STOP is followed by RESUME before any command response, and
- * both are dropped; only events of drained block jobs can come between them. Any other STOP is sent before the next response,
- * which belongs to the command that caused it. Otherwise libvirt would consider a paused guest running.
- */
-enum { MONITORS = 8, LINE_BYTES = 160 };
-enum event { OTHER, STOP, RESUME };
-struct held_stop { size_t bytes; int fd; char line[LINE_BYTES]; };
-
-static struct held_stop held_stops[MONITORS]; /* bytes = 0 marks a free one */
-static uint32_t held_stops_count, held_stops_lock;
-
-static bool ends_with(const char *line, size_t bytes, const char *tail, size_t tail_bytes) {
-  return bytes > tail_bytes && memcmp(line + bytes - tail_bytes, tail, tail_bytes) == 0;
-}
-
-static bool begins_with(const struct msghdr *message, const char *start, size_t start_bytes) {
-  const struct iovec *part = message->msg_iov;
-  return message->msg_iovlen > 0 && part->iov_len >= start_bytes && memcmp(part->iov_base, start, start_bytes) == 0;
-}
-
-/* Matches exactly one event line: {"timestamp": {…}, "event": "STOP"}\r\n. Partial lines and batches are OTHER. */
-static enum event read_event(const struct msghdr *message) {
-  static const char start[] = "{\"timestamp\": {";
-  static const char stop[] = "}, \"event\": \"STOP\"}\r\n", resume[] = "}, \"event\": \"RESUME\"}\r\n";
-  if (message->msg_iovlen != 1 || message->msg_controllen != 0 || !begins_with(message, start, sizeof start - 1)) {
-    return OTHER;
-  }
-  const char *line = message->msg_iov->iov_base;
-  size_t bytes = message->msg_iov->iov_len;
-  if (bytes > LINE_BYTES || memchr(line, '\n', bytes - 1) != NULL) {
-    return OTHER;
-  }
-  if (ends_with(line, bytes, stop, sizeof stop - 1)) {
-    return STOP;
-  }
-  return ends_with(line, bytes, resume, sizeof resume - 1) ? RESUME : OTHER;
-}
-
-static struct held_stop *find_held_stop(int fd) {
-  for (struct held_stop *held = held_stops; held < held_stops + MONITORS; held++) {
-    if (held->bytes != 0 && held->fd == fd) {
-      return held;
-    }
-  }
-  return NULL;
-}
-
-static void forget_held_stop(struct held_stop *held) {
-  held->bytes = 0;
-  __atomic_sub_fetch(&held_stops_count, 1, __ATOMIC_RELEASE);
-}
-
-static bool hold_stop(int fd, const struct iovec *line) {
-  for (struct held_stop *held = held_stops; held < held_stops + MONITORS; held++) {
-    if (held->bytes == 0) {
-      memcpy(held->line, line->iov_base, line->iov_len);
-      held->fd = fd;
-      held->bytes = line->iov_len;
-      __atomic_add_fetch(&held_stops_count, 1, __ATOMIC_RELEASE);
-      return true;
-    }
-  }
-  return false;
-}
-
-/* Returns true if the next message can be sent, or false with errno set. */
-static bool send_held_stop(struct held_stop *held, int flags) {
-  ssize_t sent = syscall(SYS_sendto, held->fd, held->line, held->bytes, flags, NULL, 0);
-  if (sent < 0 && (errno == EAGAIN || errno == EINTR)) {
-    return false;
-  }
-  if (sent >= 0 && (size_t)sent < held->bytes) {
-    held->bytes -= (size_t)sent;
-    memmove(held->line, held->line + sent, held->bytes);
-    errno = EAGAIN;
-    return false;
-  }
-  forget_held_stop(held); /* Sent, or the client has disconnected. */
-  return true;
-}
-
-enum verdict { SEND, SWALLOW, TRY_AGAIN };
-
-static enum verdict judge_message(int fd, const struct msghdr *message, int flags) {
-  static const char greeting[] = "{\"QMP\": ", any_event[] = "{\"timestamp\": {";
-  enum event event = read_event(message);
-  struct held_stop *held = find_held_stop(fd);
-  if (held != NULL && event == RESUME) {
-    forget_held_stop(held);
-    __atomic_add_fetch(&shared->quieted, 2, __ATOMIC_RELAXED);
-    return SWALLOW;
-  }
-  if (held != NULL && begins_with(message, greeting, sizeof greeting - 1)) {
-    forget_held_stop(held); /* A new client has reused the descriptor. */
-  } else if (held != NULL && !begins_with(message, any_event, sizeof any_event - 1) && !send_held_stop(held, flags)) {
-    return TRY_AGAIN;
-  }
-  return event == STOP && shared->quiet && hold_stop(fd, message->msg_iov) ? SWALLOW : SEND;
-}
-
-ssize_t sendmsg(int fd, const struct msghdr *message, int flags) {
-  if (shared && (shared->quiet || __atomic_load_n(&held_stops_count, __ATOMIC_ACQUIRE) != 0)) {
-    while (__atomic_exchange_n(&held_stops_lock, 1, __ATOMIC_ACQUIRE) != 0) {
-      sched_yield();
-    }
-    enum verdict verdict = judge_message(fd, message, flags);
-    __atomic_store_n(&held_stops_lock, 0, __ATOMIC_RELEASE);
-    if (verdict != SEND) {
-      return verdict == SWALLOW ? (ssize_t)message->msg_iov->iov_len : -1;
-    }
-  }
-  return syscall(SYS_sendmsg, fd, message, flags);
-}
-
-/* ---- 4. shutdown filter ---- */
-
-/*
- * libvirt shuts a guest down through the guest agent, and falls back to the ACPI power button. The engine cannot observe the
- * former, but receives POWERDOWN for the latter before the guest reacts. libvirt sends each command in a single write, after the
- * response to the previous one. Reboot requests pass.
- */
-static bool is_shutdown(const struct msghdr *message, ssize_t bytes) {
-  static const char command[] = "{\"execute\":\"guest-shutdown\",", mode[] = "\"mode\":\"powerdown\"";
-  const struct iovec *line = message->msg_iov;
-  return bytes > 0 && (size_t)bytes <= line->iov_len && begins_with(message, command, sizeof command - 1)
-    && ends_with(line->iov_base, (size_t)bytes, "\n", 1) && memmem(line->iov_base, (size_t)bytes, mode, sizeof mode - 1) != NULL;
-}
-
-static bool is_agent_channel(int fd) {
-  static const char name[] = "/org.qemu.guest_agent.0";
-  struct sockaddr_un address = { 0 };
-  socklen_t bytes = sizeof address;
-  return syscall(SYS_getsockname, fd, &address, &bytes) == 0 && address.sun_family == AF_UNIX
-    && ends_with(address.sun_path, strnlen(address.sun_path, sizeof address.sun_path), name, sizeof name - 1);
-}
-
-/* ---- 6. resume filter ---- */
-
-/*
- * libvirt sends a command in a single write, but QEMU reads it byte by byte, so peek at it before the first read. The rest of the
- * line, which has the command's id, completes the error response. The engine's own `cont` has "arguments" and passes.
- */
-static bool refuse_cont(int fd) {
-  static const char command[] = "{\"execute\":\"cont\"", own[] = "{\"execute\":\"cont\",\"arguments\"";
-  static const char refusal[] = "{\"error\": {\"class\": \"GenericError\", \"desc\": \"the guest has another side and has to stand "
-    "still for now; it goes on by itself: kubectl twinrun status\"}";
-  enum { COMMAND_BYTES = sizeof command - 1 };
-  char line[LINE_BYTES] = { 0 };
-  ssize_t bytes = syscall(SYS_recvfrom, fd, line, sizeof line, MSG_PEEK | MSG_DONTWAIT, NULL, NULL);
-  const char *end = bytes > 0 ? memchr(line, '\n', (size_t)bytes) : NULL;
-  if (end == NULL || memcmp(line, command, COMMAND_BYTES) != 0 || memcmp(line, own, sizeof own - 1) == 0) {
-    return false;
-  }
-  bytes = syscall(SYS_recvfrom, fd, line, (size_t)(end + 1 - line), MSG_DONTWAIT, NULL, NULL);
-  struct iovec answer[] = { { (void *)refusal, sizeof refusal - 1 }, { line + COMMAND_BYTES, (size_t)bytes - COMMAND_BYTES } };
-  syscall(SYS_sendmsg, fd, &(struct msghdr){ .msg_iov = answer, .msg_iovlen = 2 }, MSG_DONTWAIT | MSG_NOSIGNAL);
-  return true;
-}
-
-ssize_t recvmsg(int fd, struct msghdr *message, int flags) {
-  static const char refusal[] = "{\"error\": {\"class\": \"GenericError\", \"desc\": \"the guest has two sides, and this one "
-    "alone is to end: press its power button\"}}\n";
-  if (shared && shared->may_run == MAY_RUN_NO && !(flags & MSG_PEEK) && refuse_cont(fd)) {
-    errno = EAGAIN;
-    return -1;
-  }
-  ssize_t bytes = syscall(SYS_recvmsg, fd, message, flags);
-  if (!shared || !shared->button_only || (flags & MSG_PEEK) || !is_shutdown(message, bytes) || !is_agent_channel(fd)) {
-    return bytes;
-  }
-  syscall(SYS_sendto, fd, refusal, sizeof refusal - 1, MSG_DONTWAIT | MSG_NOSIGNAL, NULL, 0);
-  errno = EAGAIN; /* QEMU sees no data. */
-  return -1;
 }
 
 /* ---- 7. free page reporting ---- */
@@ -533,7 +353,7 @@ static bool is_guest_memory(int fd) {
 }
 
 int fallocate(int fd, int mode, off_t offset, off_t bytes) {
-  if (keeps_pages && (mode & FALLOC_FL_PUNCH_HOLE) && is_guest_memory(fd)) {
+  if (ignores_discards && (mode & FALLOC_FL_PUNCH_HOLE) && is_guest_memory(fd)) {
     return 0;
   }
   return (int)syscall(SYS_fallocate, fd, mode, offset, bytes);

@@ -12,7 +12,7 @@ enum { MODE_OPEN, MODE_HELD, MODE_CLOSED, MODE_LEASED };
 enum { LOCK_FREE, LOCK_QEMU, LOCK_ENGINE };
 enum { MAPPING_SHARED = 1, MAPPING_NEVER_HUGE = 2 };
 enum { MAY_RUN_UNKNOWN, MAY_RUN_NO, MAY_RUN_YES };
-enum { CLOCK_UNKNOWN, CLOCK_KEPT, CLOCK_LOSES };
+enum { CLOCK_UNKNOWN, CLOCK_COMPENSATED, CLOCK_UNCOMPENSATED };
 enum { QUEUES_UNKNOWN, QUEUES_FAST, QUEUES_NOT_FOUND, QUEUES_DIFFERENT, QUEUES_READ_ONLY };
 
 struct mapping { uint64_t address, bytes; uint32_t flags, order; };
@@ -41,15 +41,15 @@ _Static_assert(offsetof(struct shared, mappings) == 1024, "layout is shared with
 _Static_assert(sizeof(struct shared) <= RING_OFFSET, "layout is shared with shim.ts");
 
 /* A symbol that QEMU exports to its modules; NULL if this QEMU lacks it. */
-#define OF_QEMU __attribute__((weak, visibility("default")))
+#define QEMU_SYMBOL __attribute__((weak, visibility("default")))
 
 /* Hidden, because a preloaded symbol would override a QEMU symbol of the same name. */
 #pragma GCC visibility push(hidden)
 extern struct shared *shared; /* NULL if the shim is inactive in this process */
 
 /* Called once, in QEMU's startup thread, before the guest runs. */
-void keep_guest_clock(void);
-void offer_dirty_log(void);
+void init_clock_compensation(void);
+void init_dirty_log(void);
 void skip_unused_queues(void);
 void disable_idle_ioeventfds(void);
 #pragma GCC visibility pop

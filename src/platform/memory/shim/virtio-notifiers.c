@@ -11,7 +11,7 @@
 #include <stdbool.h>
 #include "shim.h"
 
-extern void object_register_sugar_prop(const char *type, const char *property, const char *value, bool optional) OF_QEMU;
+extern void object_register_sugar_prop(const char *type, const char *property, const char *value, bool optional) QEMU_SYMBOL;
 
 void disable_idle_ioeventfds(void) {
   static const char *const types[] = { "virtio-serial-pci-base", "virtio-balloon-pci-base", "virtio-rng-pci-base" };

@@ -8,8 +8,8 @@
  *   before the array   shortens the array to the last queue that is not all zeros
  *   after the array    writes the zeros of the other queues, and restores the length
  *
- * The length comes from the data and not from the device's number of queues, because a guest can write to the registers of a queue
- * that does not exist. QEMU saves and loads devices under its big lock, so one description serves all devices.
+ * The length comes from the data and not from the device's number of queues, because a guest can write to the registers of a
+ * queue that does not exist. QEMU saves and loads devices under its big lock, so one description serves all devices.
  *
  * QEMU does not export the descriptions, and their layout is no stable interface. So they are found by name and validated,
  * and samples are saved both ways and compared. A description that fails a step stays as it is, and `queue_saving` reports
@@ -44,17 +44,18 @@ struct field {
   void *exists;
 };
 typedef int transfer(void *file, void *value, size_t size, const struct field *field);
-struct field_type { const char *name; transfer *load, *save; void *of_later_versions[4]; };
+struct field_type { const char *name; transfer *load, *save; void *reserved[4]; };
 
-extern const struct field_type vmstate_info_bool OF_QEMU, vmstate_info_uint16 OF_QEMU, vmstate_info_uint32 OF_QEMU,
-  vmstate_info_uint64 OF_QEMU, vmstate_info_unused_buffer OF_QEMU, vmstate_info_uint8 OF_QEMU, vmstate_info_buffer OF_QEMU;
-extern int vmstate_save_state(void *file, void *description, void *device, void *json, void *error) OF_QEMU;
-extern void *qio_channel_file_new_fd(int fd) OF_QEMU;
-extern void *qemu_file_new_output(void *channel) OF_QEMU;
-extern void qemu_put_buffer(void *file, const uint8_t *from, size_t bytes) OF_QEMU;
-extern int qemu_fclose(void *file) OF_QEMU;
-extern void object_unref(void *object) OF_QEMU;
-extern void qemu_add_machine_init_done_notifier(void *notifier) OF_QEMU;
+extern const struct field_type vmstate_info_bool QEMU_SYMBOL, vmstate_info_uint16 QEMU_SYMBOL, vmstate_info_uint32 QEMU_SYMBOL,
+  vmstate_info_uint64 QEMU_SYMBOL, vmstate_info_unused_buffer QEMU_SYMBOL, vmstate_info_uint8 QEMU_SYMBOL,
+  vmstate_info_buffer QEMU_SYMBOL;
+extern int vmstate_save_state(void *file, void *description, void *device, void *json, void *error) QEMU_SYMBOL;
+extern void *qio_channel_file_new_fd(int fd) QEMU_SYMBOL;
+extern void *qemu_file_new_output(void *channel) QEMU_SYMBOL;
+extern void qemu_put_buffer(void *file, const uint8_t *from, size_t bytes) QEMU_SYMBOL;
+extern int qemu_fclose(void *file) QEMU_SYMBOL;
+extern void object_unref(void *object) QEMU_SYMBOL;
+extern void qemu_add_machine_init_done_notifier(void *notifier) QEMU_SYMBOL;
 
 static struct array {
   const char *name;
@@ -199,10 +200,10 @@ static bool build_fields(struct array *array, void **description, int word) {
 
 /* Returns the length of the stream, or -1. */
 static ssize_t save(void **description, void *device, uint8_t *stream, size_t capacity) {
-  int fd = memfd_create("twinrun-queues", MFD_CLOEXEC), of_channel = fcntl(fd, F_DUPFD_CLOEXEC, 0);
+  int fd = memfd_create("twinrun-queues", MFD_CLOEXEC), channel_fd = fcntl(fd, F_DUPFD_CLOEXEC, 0);
   ssize_t bytes = -1;
-  if (of_channel >= 0) {
-    void *channel = qio_channel_file_new_fd(of_channel), *file = qemu_file_new_output(channel);
+  if (channel_fd >= 0) {
+    void *channel = qio_channel_file_new_fd(channel_fd), *file = qemu_file_new_output(channel);
     object_unref(channel);
     int error = vmstate_save_state(file, description, device, NULL, NULL);
     bytes = qemu_fclose(file) == 0 && error == 0 ? pread(fd, stream, capacity, 0) : -1;

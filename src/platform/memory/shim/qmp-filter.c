@@ -1,0 +1,195 @@
+/*
+ * Filters on QEMU's monitor and guest agent sockets. They hide the events of checkpoints from libvirt, and reject its shutdown
+ * and resume commands while the engine forbids them. See shim.c for an overview.
+ */
+#define _GNU_SOURCE
+#include <errno.h>
+#include <sched.h>
+#include <stdbool.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <sys/un.h>
+#include <unistd.h>
+#include "shim.h"
+
+/* ---- event filter ---- */
+
+/*
+ * A STOP event is buffered until its cause is known. A checkpoint's STOP is followed by RESUME before any command response, and
+ * both are dropped; only events of drained block jobs can come between them. Any other STOP is sent before the next response,
+ * which belongs to the command that caused it. Otherwise libvirt would consider a paused guest running.
+ */
+enum { MONITORS = 8, LINE_BYTES = 160 };
+enum event { OTHER, STOP, RESUME };
+struct pending_stop { size_t bytes; int fd; char line[LINE_BYTES]; };
+
+static struct pending_stop pending_stops[MONITORS]; /* bytes = 0 marks a free one */
+static uint32_t pending_stops_count, pending_stops_lock;
+
+static bool ends_with(const char *line, size_t bytes, const char *tail, size_t tail_bytes) {
+  return bytes > tail_bytes && memcmp(line + bytes - tail_bytes, tail, tail_bytes) == 0;
+}
+
+static bool starts_with(const struct msghdr *message, const char *start, size_t start_bytes) {
+  const struct iovec *part = message->msg_iov;
+  return message->msg_iovlen > 0 && part->iov_len >= start_bytes && memcmp(part->iov_base, start, start_bytes) == 0;
+}
+
+/* Matches exactly one event line: {"timestamp": {…}, "event": "STOP"}\r\n. Partial lines and batches are OTHER. */
+static enum event parse_event(const struct msghdr *message) {
+  static const char start[] = "{\"timestamp\": {";
+  static const char stop[] = "}, \"event\": \"STOP\"}\r\n", resume[] = "}, \"event\": \"RESUME\"}\r\n";
+  if (message->msg_iovlen != 1 || message->msg_controllen != 0 || !starts_with(message, start, sizeof start - 1)) {
+    return OTHER;
+  }
+  const char *line = message->msg_iov->iov_base;
+  size_t bytes = message->msg_iov->iov_len;
+  if (bytes > LINE_BYTES || memchr(line, '\n', bytes - 1) != NULL) {
+    return OTHER;
+  }
+  if (ends_with(line, bytes, stop, sizeof stop - 1)) {
+    return STOP;
+  }
+  return ends_with(line, bytes, resume, sizeof resume - 1) ? RESUME : OTHER;
+}
+
+static struct pending_stop *find_pending_stop(int fd) {
+  for (struct pending_stop *pending = pending_stops; pending < pending_stops + MONITORS; pending++) {
+    if (pending->bytes != 0 && pending->fd == fd) {
+      return pending;
+    }
+  }
+  return NULL;
+}
+
+static void clear_pending_stop(struct pending_stop *pending) {
+  pending->bytes = 0;
+  __atomic_sub_fetch(&pending_stops_count, 1, __ATOMIC_RELEASE);
+}
+
+static bool buffer_stop(int fd, const struct iovec *line) {
+  for (struct pending_stop *pending = pending_stops; pending < pending_stops + MONITORS; pending++) {
+    if (pending->bytes == 0) {
+      memcpy(pending->line, line->iov_base, line->iov_len);
+      pending->fd = fd;
+      pending->bytes = line->iov_len;
+      __atomic_add_fetch(&pending_stops_count, 1, __ATOMIC_RELEASE);
+      return true;
+    }
+  }
+  return false;
+}
+
+/* Returns true if the next message can be sent, or false with errno set. */
+static bool send_pending_stop(struct pending_stop *pending, int flags) {
+  ssize_t sent = syscall(SYS_sendto, pending->fd, pending->line, pending->bytes, flags, NULL, 0);
+  if (sent < 0 && (errno == EAGAIN || errno == EINTR)) {
+    return false;
+  }
+  if (sent >= 0 && (size_t)sent < pending->bytes) {
+    pending->bytes -= (size_t)sent;
+    memmove(pending->line, pending->line + sent, pending->bytes);
+    errno = EAGAIN;
+    return false;
+  }
+  clear_pending_stop(pending); /* Sent, or the client has disconnected. */
+  return true;
+}
+
+enum verdict { SEND, DROP, RETRY };
+
+static enum verdict filter_message(int fd, const struct msghdr *message, int flags) {
+  static const char greeting[] = "{\"QMP\": ", any_event[] = "{\"timestamp\": {";
+  enum event event = parse_event(message);
+  struct pending_stop *pending = find_pending_stop(fd);
+  if (pending != NULL && event == RESUME) {
+    clear_pending_stop(pending);
+    __atomic_add_fetch(&shared->quieted, 2, __ATOMIC_RELAXED);
+    return DROP;
+  }
+  if (pending != NULL && starts_with(message, greeting, sizeof greeting - 1)) {
+    clear_pending_stop(pending); /* A new client has reused the descriptor. */
+  } else if (pending != NULL && !starts_with(message, any_event, sizeof any_event - 1)
+      && !send_pending_stop(pending, flags)) {
+    return RETRY;
+  }
+  return event == STOP && shared->quiet && buffer_stop(fd, message->msg_iov) ? DROP : SEND;
+}
+
+ssize_t sendmsg(int fd, const struct msghdr *message, int flags) {
+  if (shared && (shared->quiet || __atomic_load_n(&pending_stops_count, __ATOMIC_ACQUIRE) != 0)) {
+    while (__atomic_exchange_n(&pending_stops_lock, 1, __ATOMIC_ACQUIRE) != 0) {
+      sched_yield();
+    }
+    enum verdict verdict = filter_message(fd, message, flags);
+    __atomic_store_n(&pending_stops_lock, 0, __ATOMIC_RELEASE);
+    if (verdict != SEND) {
+      return verdict == DROP ? (ssize_t)message->msg_iov->iov_len : -1;
+    }
+  }
+  return syscall(SYS_sendmsg, fd, message, flags);
+}
+
+/* ---- shutdown filter ---- */
+
+/*
+ * libvirt shuts a guest down through the guest agent, and falls back to the ACPI power button. The engine cannot observe the
+ * former, but receives POWERDOWN for the latter before the guest reacts. libvirt sends each command in a single write, after the
+ * response to the previous one. Reboot requests pass.
+ */
+static bool is_shutdown(const struct msghdr *message, ssize_t bytes) {
+  static const char command[] = "{\"execute\":\"guest-shutdown\",", mode[] = "\"mode\":\"powerdown\"";
+  const struct iovec *line = message->msg_iov;
+  return bytes > 0 && (size_t)bytes <= line->iov_len && starts_with(message, command, sizeof command - 1)
+    && ends_with(line->iov_base, (size_t)bytes, "\n", 1) && memmem(line->iov_base, (size_t)bytes, mode, sizeof mode - 1) != NULL;
+}
+
+static bool is_agent_channel(int fd) {
+  static const char name[] = "/org.qemu.guest_agent.0";
+  struct sockaddr_un address = { 0 };
+  socklen_t bytes = sizeof address;
+  return syscall(SYS_getsockname, fd, &address, &bytes) == 0 && address.sun_family == AF_UNIX
+    && ends_with(address.sun_path, strnlen(address.sun_path, sizeof address.sun_path), name, sizeof name - 1);
+}
+
+/* ---- resume filter ---- */
+
+/*
+ * libvirt sends a command in a single write, but QEMU reads it byte by byte, so peek at it before the first read. The rest of the
+ * line, which has the command's id, completes the error response. The engine's own `cont` has "arguments" and passes.
+ */
+static bool reject_cont(int fd) {
+  static const char command[] = "{\"execute\":\"cont\"", engine_cont[] = "{\"execute\":\"cont\",\"arguments\"";
+  static const char refusal[] = "{\"error\": {\"class\": \"GenericError\", \"desc\": \"the guest has another side and has to stand "
+    "still for now; it goes on by itself: kubectl twinrun status\"}";
+  enum { COMMAND_BYTES = sizeof command - 1 };
+  char line[LINE_BYTES] = { 0 };
+  ssize_t bytes = syscall(SYS_recvfrom, fd, line, sizeof line, MSG_PEEK | MSG_DONTWAIT, NULL, NULL);
+  const char *end = bytes > 0 ? memchr(line, '\n', (size_t)bytes) : NULL;
+  if (end == NULL || memcmp(line, command, COMMAND_BYTES) != 0
+      || memcmp(line, engine_cont, sizeof engine_cont - 1) == 0) {
+    return false;
+  }
+  bytes = syscall(SYS_recvfrom, fd, line, (size_t)(end + 1 - line), MSG_DONTWAIT, NULL, NULL);
+  struct iovec reply[] = { { (void *)refusal, sizeof refusal - 1 }, { line + COMMAND_BYTES, (size_t)bytes - COMMAND_BYTES } };
+  syscall(SYS_sendmsg, fd, &(struct msghdr){ .msg_iov = reply, .msg_iovlen = 2 }, MSG_DONTWAIT | MSG_NOSIGNAL);
+  return true;
+}
+
+ssize_t recvmsg(int fd, struct msghdr *message, int flags) {
+  static const char refusal[] = "{\"error\": {\"class\": \"GenericError\", \"desc\": \"the VM has two replicas, and only "
+    "this one must stop: use the ACPI power button\"}}\n";
+  if (shared && shared->may_run == MAY_RUN_NO && !(flags & MSG_PEEK) && reject_cont(fd)) {
+    errno = EAGAIN;
+    return -1;
+  }
+  ssize_t bytes = syscall(SYS_recvmsg, fd, message, flags);
+  if (!shared || !shared->button_only || (flags & MSG_PEEK) || !is_shutdown(message, bytes) || !is_agent_channel(fd)) {
+    return bytes;
+  }
+  syscall(SYS_sendto, fd, refusal, sizeof refusal - 1, MSG_DONTWAIT | MSG_NOSIGNAL, NULL, 0);
+  errno = EAGAIN; /* QEMU sees no data. */
+  return -1;
+}
