@@ -25,7 +25,7 @@ describe("an age is written as kubectl writes it", () => {
     expect(writeAge(ms)).toBe(age);
   });
 
-  test("of a time that is not there it is unknown", () => {
+  test("a missing timestamp is unknown", () => {
     expect(writeAgeOf(undefined, 0)).toBe("<unknown>");
   });
 });

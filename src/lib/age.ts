@@ -1,4 +1,4 @@
-/** Times as kubectl writes them. */
+/** Ages in kubectl's format. */
 
 const SECOND_MS = 1_000;
 const MINUTE_MS = 60 * SECOND_MS;
@@ -9,7 +9,7 @@ type Scale = {
   readonly belowMs: number;
   readonly unitMs: number;
   readonly unit: string;
-  /** The smaller unit that is said too, unless it is none. */
+  /** The secondary unit, omitted when its count is zero. */
   readonly rest?: { readonly unitMs: number; readonly unit: string };
 };
 
@@ -17,7 +17,7 @@ const seconds = { unitMs: SECOND_MS, unit: "s" };
 const minutes = { unitMs: MINUTE_MS, unit: "m" };
 const hours = { unitMs: HOUR_MS, unit: "h" };
 const days = { unitMs: DAY_MS, unit: "d" };
-/** The steps of kubectl's own (apimachinery, HumanDuration): two units where one would be too coarse. */
+/** kubectl's thresholds (apimachinery, HumanDuration): two units where one would be too coarse. */
 const SCALES: readonly Scale[] = [
   { belowMs: 2 * MINUTE_MS, ...seconds },
   { belowMs: 10 * MINUTE_MS, ...minutes, rest: seconds },
@@ -30,7 +30,7 @@ const SCALES: readonly Scale[] = [
   { belowMs: Infinity, unitMs: 365 * DAY_MS, unit: "y" },
 ];
 
-/** `119s`, `5m12s`, `47h`, `3d4h`: as in the AGE column of kubectl. A clock that is a little behind makes it 0s. */
+/** `119s`, `5m12s`, `47h`, `3d4h`, as in kubectl's AGE column. A slightly negative age (clock skew) becomes 0s. */
 export function writeAge(durationMs: number): string {
   if (Number.isNaN(durationMs) || durationMs < -2 * SECOND_MS) {
     return "<invalid>";

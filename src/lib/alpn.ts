@@ -1,4 +1,4 @@
-/** The revision of a protocol, as both ends name it to TLS (ALPN, RFC 7301). */
+/** Protocol revision negotiation through TLS ALPN (RFC 7301). */
 
 export const REVISION_PREFIX = "twinrun/";
 

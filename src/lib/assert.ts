@@ -1,4 +1,4 @@
-/** Assertions: a failed one is a bug. The process must die; its supervisor starts it anew. */
+/** Assertions. A failed assertion is a bug: the process must exit, and its supervisor restarts it. */
 
 export class AssertionFailed extends Error {
   override readonly name = "AssertionFailed";
@@ -11,12 +11,12 @@ export function assert(condition: boolean, says: string): asserts condition {
   }
 }
 
-/** Closes an exhaustive switch: a case that was forgotten does not type-check, one that slips through at run time dies. */
+/** Ends an exhaustive switch. A missing case fails to compile, and an unexpected value throws at run time. */
 export function unreachable(value: never): never {
   throw new AssertionFailed(`unreachable: ${JSON.stringify(value)}`);
 }
 
-/** The value, or death with `says` when there is none. */
+/** Asserts that the value is neither null nor undefined, and returns it. */
 export function present<T>(value: T | undefined | null, says: string): T {
   if (value === undefined || value === null) {
     throw new AssertionFailed(says);

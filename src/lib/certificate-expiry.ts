@@ -1,7 +1,7 @@
-/** When an expiring certificate is reported, and with which words. */
+/** Certificate expiry warnings: thresholds and messages. */
 import { encodeTime } from "./encode-time.ts";
 
-/** `name` is SERVICE/NAME of the holder, such as `node/host-a`, or `ca/NAME` for an authority. */
+/** `name` is SERVICE/NAME of the holder, such as `node/host-a`, or `ca/NAME` for a CA. */
 export type CertificateExpiry = { readonly name: string; readonly expiresAtMs: number };
 
 export const CERTIFICATE_WARNING_MS = 30 * 86_400_000;

@@ -1,4 +1,4 @@
-/** Colours, named by what they mean. There are none if the output is no terminal. */
+/** Semantic terminal colors, disabled if the output is not a terminal. */
 
 export type Paint = {
   readonly good: (text: string) => string;
@@ -23,7 +23,7 @@ export const colourPaint: Paint = {
   strong: between(1),
 };
 
-/** Colours only for a terminal that has them, and not where NO_COLOR (no-color.org) is set. */
+/** Enables colors only on a terminal that supports them, unless NO_COLOR (no-color.org) is set. */
 export function decidePaint(isTerminal: boolean, environment: Readonly<Record<string, string | undefined>>): Paint {
   const refused = (environment["NO_COLOR"] ?? "") !== "" || environment["TERM"] === "dumb";
   return isTerminal && !refused ? colourPaint : plainPaint;

@@ -1,9 +1,9 @@
-/** What a user is asked to confirm, on the command line and in the console. */
+/** Confirmation prompts for the command line and the console. */
 
 export type Question = {
-  /** What will happen. It is shown before the question, and also if no question is asked. */
+  /** The consequences. Shown before the prompt, and also if the prompt is skipped. */
   readonly explains: readonly string[];
   readonly asks: string;
-  /** The word that the user has to type. A less grave question has none, and is answered with yes or no. */
+  /** The word that the user must type. Less dangerous actions have none and take yes or no. */
   readonly word?: string;
 };

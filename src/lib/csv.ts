@@ -1,10 +1,10 @@
-/** Tables for spreadsheets (RFC 4180). */
+/** CSV output (RFC 4180). */
 import { stripControls } from "./table.ts";
 
 type Cell = string | number | boolean | undefined;
 export type CsvRow = Readonly<Record<string, Cell>>;
 
-/** A spreadsheet would take a text that begins so for a formula, and some texts are of another site's making. */
+/** Prefixes that a spreadsheet treats as a formula. Some values come from another site and are untrusted. */
 const FORMULA = /^[=+\-@\t\r]/;
 
 export function writeCell(cell: Cell = ""): string {
@@ -13,7 +13,7 @@ export function writeCell(cell: Cell = ""): string {
   return /[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
 }
 
-/** A line for each row; the fields of the first row are the heads. An absent value is an empty cell. */
+/** A line for each row; the fields of the first row are the headers. An absent value is an empty cell. */
 export function writeCsv(rows: readonly CsvRow[]): readonly string[] {
   const heads = Object.keys(rows[0] ?? {});
   const lines = rows.map((row) => heads.map((head) => writeCell(row[head])).join(","));

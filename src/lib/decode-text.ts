@@ -1,6 +1,6 @@
 /**
- * Text files as people's programs save them. Notepad and PowerShell's `>` write UTF-16, which XML and YAML readers have to take;
- * older Windows programs write XML in the code page that its declaration names.
+ * Encoding detection for text files. Notepad and PowerShell's `>` write UTF-16, which XML and YAML parsers must accept.
+ * Older Windows programs write XML in the code page that its declaration names.
  */
 
 /** UTF-8 unless the bytes show UTF-16. A byte order mark is left out of the text. */
@@ -29,6 +29,6 @@ function decodeAs(encoding: string, bytes: Uint8Array): string {
   try {
     return new TextDecoder(encoding).decode(bytes);
   } catch {
-    return new TextDecoder().decode(bytes); // An encoding that nobody knows is mostly a misspelt UTF-8.
+    return new TextDecoder().decode(bytes); // An unknown encoding is usually a misspelt UTF-8.
   }
 }

@@ -1,4 +1,4 @@
-/** Durations as people write them, such as `24h`. */
+/** Parser for durations such as `24h`. */
 
 const UNITS_MS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 

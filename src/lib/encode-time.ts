@@ -1,2 +1,2 @@
-/** As objects of Kubernetes have times. Without fractions of a second: people read them, and they are not more exact. */
+/** Formats a Kubernetes timestamp (RFC 3339, without fractional seconds). */
 export const encodeTime = (timeMs: number): string => new Date(timeMs).toISOString().replace(/[.][0-9]+Z$/, "Z");

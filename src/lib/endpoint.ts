@@ -1,5 +1,5 @@
-/** Where a process of Twinrun is reached, and what it shows there. */
+/** Network address and TLS credentials of a Twinrun process. */
 export type Endpoint = { readonly host: string; readonly port: number };
 
-/** PEM files. No other authority than that of `caPath` is trusted. */
+/** PEM files. Only the CA in `caPath` is trusted. */
 export type TlsFiles = { readonly certPath: string; readonly keyPath: string; readonly caPath: string };

@@ -1,7 +1,7 @@
-/** How a process says that it was started with a flag that it cannot use. */
+/** Error for an invalid command-line flag. */
 import { Failure } from "./failure.ts";
 
-/** The message names the flag and what would be right. */
+/** The message names the flag and the expected value. */
 export class FlagFailure extends Failure<{ readonly code: "BadFlag" }> {
   constructor(message: string) {
     super({ code: "BadFlag" }, message);

@@ -1,7 +1,7 @@
-/** `HOST:PORT` as people write it on a command line; an IPv6 address stands in brackets. */
+/** Parser for `HOST:PORT` arguments. An IPv6 address must be in brackets. */
 export type HostPort = { readonly host: string; readonly port: number };
 
-/** Undefined if the text is no HOST:PORT. */
+/** Undefined if the text is not HOST:PORT. */
 export function parseHostPort(text: string): HostPort | undefined {
   const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^:[\]]+)):([0-9]{1,5})$/.exec(text);
   const host = match?.[1] ?? match?.[2];

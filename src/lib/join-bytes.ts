@@ -1,4 +1,4 @@
-/** The parts one after another, in new memory. For code that runs in a browser, too, which has no Buffer. */
+/** Concatenates byte arrays into a new one. Also works in a browser, which has no Buffer. */
 export function joinBytes(parts: readonly Uint8Array[]): Uint8Array {
   const joined = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
   let at = 0;

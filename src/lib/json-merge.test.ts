@@ -2,7 +2,7 @@ import { describe, expect, test } from "@jest/globals";
 import fc from "fast-check";
 import { diffJson, hasJson, isSameJson, type Json, mergeJson, readObjects, readText } from "./json-merge.ts";
 
-/** Without null, which a merge patch cannot say. */
+/** Without null, which a merge patch cannot express. */
 const value = fc.letrec((tie) => ({
   any: fc.oneof(
     { maxDepth: 4 },
@@ -43,7 +43,7 @@ describe("merge patches", () => {
 });
 
 describe("reading", () => {
-  test("stops where the path breaks off", () => {
+  test("returns undefined for a missing path", () => {
     expect(readText({ a: { b: "c" } }, "a", "b")).toBe("c");
     expect(readText({ a: [] }, "a", "b")).toBeUndefined();
     expect(readText({ a: { b: "" } }, "a", "b")).toBeUndefined();

@@ -1,6 +1,6 @@
 /**
- * Plain JSON objects as Kubernetes keeps them: reading by path, and JSON merge patches (RFC 7386: null takes a field away, a
- * list is replaced as a whole).
+ * JSON object helpers: access by path, and JSON merge patches (RFC 7386: null removes a field, and a list is replaced
+ * entirely).
  */
 export type Json = Readonly<Record<string, unknown>>;
 
@@ -23,7 +23,7 @@ export function readObject(value: unknown, ...path: readonly string[]): Json {
   return isJson(found) ? found : {};
 }
 
-/** The objects of a list; anything else in it is passed over. */
+/** The objects of a list; anything else in it is skipped. */
 export function readObjects(value: unknown, ...path: readonly string[]): readonly Json[] {
   const found = readPath(value, ...path);
   return Array.isArray(found) ? found.filter(isJson) : [];
@@ -45,7 +45,7 @@ export function mergeJson(target: Json, patch: Json): Json {
   return merged;
 }
 
-/** The patch that makes `to` of `from`; empty when they are the same. */
+/** The patch that turns `from` into `to`; empty if they are equal. */
 export function diffJson(from: Json, to: Json): Json {
   const patch: Record<string, unknown> = {};
   for (const name of new Set([...Object.keys(from), ...Object.keys(to)])) {
@@ -74,7 +74,7 @@ export function isSameJson(one: unknown, other: unknown): boolean {
   return one === other;
 }
 
-/** Whether `whole` has all that `part` has; more fields are allowed in objects, not in lists. */
+/** Checks that `whole` contains `part`. Objects may have extra fields, but lists must have the same length. */
 export function hasJson(whole: unknown, part: unknown): boolean {
   if (isJson(part)) {
     return (

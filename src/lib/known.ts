@@ -1,4 +1,4 @@
-/** The value of something, or that it does not exist, or why it is not known. */
+/** Lookup result: a value, absent, or unknown with a reason. */
 export type Known<Value> =
   | { readonly tag: "known"; readonly value: Value }
   | { readonly tag: "absent" }

@@ -1,9 +1,9 @@
 /**
- * What the messages between Twinrun's processes are checked with: each parser takes what JSON.parse made, and the path of the field.
- * The type of a message is inferred from its parser with {@link ParsedBy}.
+ * Parser combinators for messages between Twinrun's processes. Each parser takes a JSON.parse result and the path of
+ * the field. The type of a message is inferred from its parser with {@link ParsedBy}.
  *
- * Strings have {@link CHARACTERS_MAX} characters at most unless a parser says otherwise, lists {@link MEMBERS_MAX} members, numbers
- * are whole and not negative. All of them throw a {@link MessageFailure}.
+ * By default, strings are limited to {@link CHARACTERS_MAX} characters and lists to {@link MEMBERS_MAX} members.
+ * Numbers are non-negative integers. All parsers throw a {@link MessageFailure}.
  */
 import { Failure } from "./failure.ts";
 
@@ -14,19 +14,19 @@ export type MessageFailureDetail = {
   readonly problem: string;
 };
 
-/** Bytes that are no {@link Message}. */
+/** A malformed message. */
 export class MessageFailure extends Failure<MessageFailureDetail> {}
 
 export const CHARACTERS_MAX = 256;
 export const MEMBERS_MAX = 64;
 const DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-/** The value that stands in `bytes` as JSON in UTF-8. */
+/** Parses UTF-8 encoded JSON. */
 export function parseJsonText(bytes: Uint8Array): unknown {
   try {
     return JSON.parse(DECODER.decode(bytes));
   } catch (error) {
-    throw bad("message", "is no JSON", error);
+    throw bad("message", "is not JSON", error);
   }
 }
 
@@ -47,7 +47,7 @@ type ParsedVariants<Variants> = {
 
 export const aNumber: Parse<number> = (value, path) => {
   if (typeof value !== "number" || !Number.isSafeInteger(value) || value < 0) {
-    throw bad(path, "is no whole number from 0 to 2^53 - 1");
+    throw bad(path, "is not an integer from 0 to 2^53 - 1");
   }
   return value;
 };
@@ -57,7 +57,7 @@ export const aText = aTextOf(CHARACTERS_MAX);
 export function aTextOf(charactersMax: number): Parse<string> {
   return (value, path) => {
     if (typeof value !== "string" || value.length > charactersMax) {
-      throw bad(path, `is no string of up to ${charactersMax} characters`);
+      throw bad(path, `is not a string of up to ${charactersMax} characters`);
     }
     return value;
   };
@@ -104,7 +104,7 @@ export function aWord<const Words extends readonly string[]>(...words: Words): P
 export function aList<Member>(parse: Parse<Member>, membersMax = MEMBERS_MAX): Parse<readonly Member[]> {
   return (value, path) => {
     if (!Array.isArray(value) || value.length > membersMax) {
-      throw bad(path, `is no list of up to ${membersMax} members`);
+      throw bad(path, `is not a list of up to ${membersMax} members`);
     }
     return value.map((member, index) => parse(member, `${path}[${index}]`));
   };
@@ -172,7 +172,7 @@ export const aLenientVariant = <Variants extends Readonly<Record<string, FieldPa
 
 export function parseFields(value: unknown, path: string): Readonly<Record<string, unknown>> {
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
-    throw bad(path, "is no object");
+    throw bad(path, "is not an object");
   }
   return value as Readonly<Record<string, unknown>>;
 }

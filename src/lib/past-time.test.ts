@@ -17,7 +17,7 @@ test("a zone counts", () => {
   expect(parsePastTime("2026-01-31T08:30:00Z", now)).toBe(Date.UTC(2026, 0, 31, 8, 30, 0, 999));
 });
 
-test.each(["", "yesterday", "25:00", "14", "2026-03-02 10:31", "2026-02-31"])("%j is no moment of the past", (text) => {
+test.each(["", "yesterday", "25:00", "14", "2026-03-02 10:31", "2026-02-31"])("%j is not a past time", (text) => {
   expect(parsePastTime(text, now)).toBeUndefined();
 });
 

@@ -1,4 +1,4 @@
-/** Moments in the past as people write and read them. */
+/** Parsing and formatting of past times. */
 import { parseDuration } from "./duration.ts";
 
 type Timed = { readonly at: string };
@@ -8,8 +8,8 @@ const DAY_MS = 86_400_000;
 const DATE_TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d)(?:(:\d\d)([.]\d+)?)?(Z|[-+]\d\d:\d\d)?$/;
 
 /**
- * Milliseconds since 1970 of `14:05` (the last time that it was so), `10m` (so long ago), or what {@link parseDateTime} accepts;
- * undefined for anything else, and for the future.
+ * Parses `14:05` (its latest occurrence), `10m` (that long ago) or any {@link parseDateTime} format into Unix
+ * milliseconds. Returns undefined for anything else, and for future times.
  */
 export function parsePastTime(text: string, nowMs: number): number | undefined {
   const agoMs = /^[0-9]+$/.test(text) ? undefined : parseDuration(text);

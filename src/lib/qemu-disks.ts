@@ -1,4 +1,4 @@
-/** How QEMU names the devices and the files of its disks. */
+/** Device paths and file names of QEMU's disks. */
 
 /** The disk of the device with this id. */
 export function findDisk<Disk extends { readonly qdev?: string }>(

@@ -1,8 +1,8 @@
-/** Values of QEMU's command line: `key=value,...` or JSON, as its manual has both. */
+/** QEMU option values, in either documented syntax: `key=value,...` or JSON. */
 
 export type QemuValues = Readonly<Record<string, string>>;
 
-/** `first` is the key of a value that stands without one at the beginning. What is no JSON although it looks so has no values. */
+/** `first` is the implied key of a leading value that has none. Malformed JSON yields no values. */
 export function parseQemuValues(text: string, first: string): QemuValues {
   if (text.startsWith("{")) {
     try {

@@ -1,4 +1,4 @@
-/** Quantities as Kubernetes writes them: 10Gi, 1500m, 2e9. */
+/** Kubernetes quantities: 10Gi, 1500m, 2e9. */
 const FACTORS: Readonly<Record<string, number>> = {
   "": 1,
   n: 1e-9,
@@ -18,7 +18,7 @@ const FACTORS: Readonly<Record<string, number>> = {
   Ei: 2 ** 60,
 };
 
-/** Undefined if the text is no quantity. */
+/** Undefined if the text is not a quantity. */
 export function parseQuantity(text: string): number | undefined {
   const match = /^[+]?((?:[0-9]+(?:[.][0-9]*)?|[.][0-9]+)(?:[eE][-+]?[0-9]+)?)([A-Za-z]*)$/.exec(text);
   const factor = FACTORS[match?.[2] ?? "?"];

@@ -1,4 +1,4 @@
-/** Three digits are what a measured figure is worth. */
+/** Rounds a measurement to three significant digits. */
 export function round(value: number): string {
   return String(Number(value.toPrecision(3)));
 }

@@ -1,9 +1,9 @@
-/** For how long a thread has run, and for how long it was ready but without a processor. */
+/** Scheduler statistics of a thread: time spent running, and time spent waiting for a CPU. */
 export type ThreadSchedule = { readonly runMs: number; readonly waitMs: number };
 
 /**
- * Reads the text of /proc/PID/task/TID/schedstat: nanoseconds run, nanoseconds waited and a count of turns. Undefined for any other
- * text, and for the three zeros of a kernel that does not keep these figures.
+ * Parses /proc/PID/task/TID/schedstat: run time (ns), wait time (ns) and the number of timeslices. Undefined for any
+ * other text, and for the three zeros of a kernel without scheduler statistics.
  */
 export function parseSchedstat(text: string): ThreadSchedule | undefined {
   const found = /^([1-9]\d*) (\d+) /.exec(text);

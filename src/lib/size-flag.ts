@@ -1,4 +1,4 @@
-/** A size as a user gives it. */
+/** Parser for size flags. */
 import { usageWrong } from "./cli-failure.ts";
 import { parseQuantity } from "./quantity.ts";
 

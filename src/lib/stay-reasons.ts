@@ -1,18 +1,20 @@
-/** Why a guest stayed in its ordinary instance when it was to be protected live; migrators tell it, and GuestPairs show it. */
+/**
+ * Reasons why a live protection was aborted and the VM stayed in its VMI. Migrators report them, and GuestPairs show them.
+ */
 export const STAY_REASONS = [
-  /** Somebody has called the migration off. */
+  /** The migration was cancelled. */
   "CalledOff",
-  /** The node has no QEMU of the instance, or it has ended. */
+  /** The VMI's QEMU is not on this node, or has exited. */
   "SourceNotFound",
-  /** The quorum's record gives the guest to another node. */
+  /** The quorum record names another node as the owner. */
   "OwnedElsewhere",
   /** QEMU cannot migrate this guest, or is busy with another migration. */
   "MigrationBlocked",
-  /** The target's machine is not the one that runs. */
+  /** The target's virtual hardware differs from the source's. */
   "MachineDiffers",
-  /** The guest changes its memory faster than the link carries. */
+  /** The VM dirties memory faster than the link can transfer it. */
   "MemoryTooBusy",
-  /** The guest writes to its disks faster than the link carries. */
+  /** The VM's disk write rate exceeds the link's bandwidth. */
   "DisksTooBusy",
   /** The target's QEMU, its agent or the link to it has failed. */
   "TargetLost",

@@ -8,7 +8,7 @@ const columns: readonly Column<Row>[] = [
   { head: "STATE", cell: ({ state }) => state, paint: ({ state }) => (state === "up" ? "good" : undefined) },
 ];
 
-test("columns stand below each other, without blanks at the ends of lines", () => {
+test("columns are aligned, without trailing spaces", () => {
   const rows = [
     { name: "a", state: "up" },
     { name: "longer", state: "" },
@@ -24,12 +24,12 @@ test("colours do not count for widths", () => {
   ]);
 });
 
-test("rows that come later keep the widths there were", () => {
+test("later rows keep the earlier widths", () => {
   const widths = measureTable(columns, [{ name: "longer", state: "up" }]);
   expect(writeTable(columns, [{ name: "b", state: "up" }], { headless: true, widths })).toEqual(["b        up"]);
 });
 
-test("what others wrote can neither break a line nor steer the terminal", () => {
+test("line breaks and terminal escapes are removed from cells", () => {
   expect(oneLine("a\n  b\u001b[31mc\u0007\r\nd")).toBe("a b[31mc d");
 });
 

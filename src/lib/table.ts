@@ -1,23 +1,23 @@
-/** Tables as kubectl writes them: upper-case heads, columns as wide as their widest cell, three blanks between. */
+/** kubectl-style tables: upper-case headers, and columns as wide as their widest cell, three spaces apart. */
 import { type Paint, plainPaint } from "./colors.ts";
 
 export type Column<Row> = {
   readonly head: string;
   readonly cell: (row: Row) => string;
-  /** How the cell is coloured, where there are colours. */
+  /** The cell's color, if colors are enabled. */
   readonly paint?: (row: Row) => keyof Paint | undefined;
 };
 
 export type TableStyle = {
   readonly paint?: Paint;
   readonly headless?: boolean;
-  /** Widths from an earlier part of the same table, so that rows that come later stand below the first ones. */
+  /** Widths from an earlier part of the same table, so that later rows stay aligned. */
   readonly widths?: readonly number[];
 };
 
 const GAP = "   ";
 
-/** Lines without blanks at their ends; none at all when there is nothing to show. */
+/** Returns lines without trailing spaces; none if there is nothing to show. */
 export function writeTable<Row>(
   columns: readonly Column<Row>[],
   rows: readonly Row[],
@@ -40,7 +40,7 @@ export function writeTable<Row>(
   return style.headless === true ? body : [heads, ...body];
 }
 
-/** The width of each column: of the widest cell, or of what it was before if that was wider. */
+/** The width of each column: its widest cell or its previous width, whichever is greater. */
 export function measureTable<Row>(
   columns: readonly Column<Row>[],
   rows: readonly Row[],
@@ -64,7 +64,7 @@ function writeLine(cells: readonly Cell[], widths: readonly number[], paint: Pai
     .join(GAP);
 }
 
-/** Text of others' making may hold anything; a line break or an escape would break the table, or the terminal. */
+/** Removes line breaks and control characters from untrusted text, which could corrupt the table or the terminal. */
 export function oneLine(text: string): string {
   return text.replaceAll(/\s*[\r\n]+\s*/g, " ").replaceAll(/[\u0000-\u001f\u007f-\u009f]/g, "");
 }

@@ -4,7 +4,7 @@ import { failureWith } from "../../test/fixtures/messages.ts";
 import { findChild, parseXml, readAttribute, XmlEdits, XmlFailure } from "./xml-document.ts";
 
 describe("reading", () => {
-  test("elements know their place, attributes are decoded, what is opaque is skipped", () => {
+  test("elements have offsets, attributes are decoded, and opaque sections are skipped", () => {
     const text = `<?xml version='1.0'?>\n<!-- <x> --><a b="1 &lt; &#x32;" c='"'><d/><![CDATA[</a>]]><e:f></e:f></a>\n`;
     const root = parseXml(text);
     expect(root.children.map(({ name }) => name)).toEqual(["d", "e:f"]);
@@ -35,11 +35,11 @@ describe("reading", () => {
     expect(() => parseXml(text)).toThrow(XmlFailure);
   });
 
-  test("the place of a mistake is told", () => {
+  test("an error reports its position", () => {
     expect(() => parseXml("<a>\n  <b></c>\n</a>")).toThrow("line 2, column 6");
   });
 
-  test("garbage makes nothing but an XmlFailure", () => {
+  test("garbage throws only XmlFailure", () => {
     const piece = fc.constantFrom(
       "<",
       ">",

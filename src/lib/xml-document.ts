@@ -1,13 +1,13 @@
 /**
- * Reads an XML text into elements that know where they stand, and edits the text in place.
+ * XML parser that records source offsets, and an editor that changes the text in place.
  *
- * Why not a library: those at hand write a document anew from their tree, and so may change the quotes, escapes and order of
- * elements that nobody here knows. libvirt and KubeVirt add such elements with every version. Here what is not edited stays
- * as it is, byte for byte.
+ * The available libraries serialize a document from their tree, which may change the quotes, escapes and order of
+ * unknown elements. libvirt and KubeVirt add such elements with every version. This editor preserves unedited text byte
+ * for byte.
  *
- * What it reads: XML 1.0 without a document type (no document of libvirt or OVF has one, and entities are a way to attack a
- * reader): elements, attributes, text, CDATA, comments, processing instructions, the five named and all numeric references. What
- * is not well-formed is refused with its line and column.
+ * Supports XML 1.0 without a document type (libvirt and OVF use none, and entities are an attack vector): elements,
+ * attributes, text, CDATA, comments, processing instructions, the five named and all numeric references. Malformed
+ * input is rejected with its line and column.
  */
 import { Failure } from "./failure.ts";
 
@@ -24,7 +24,7 @@ export type XmlElement = {
   readonly children: readonly XmlElement[];
   /** Offset of the `<` of the start tag. */
   readonly start: number;
-  /** Offset behind the `>` of the start tag. */
+  /** Offset after the `>` of the start tag. */
   readonly openEnd: number;
   /** Offset of the `<` of the end tag; where there is none (`<a/>`) the same as `end`. */
   readonly closeStart: number;
@@ -112,7 +112,7 @@ class XmlReader {
   #readStartTag(): void {
     const start = this.#at;
     if (this.#text.startsWith("<!", start)) {
-      this.#fail("Declaration", "a document type or other declaration; none belongs here");
+      this.#fail("Declaration", "a document type or other declaration is not allowed");
     }
     const name = this.#match(START_TAG)?.[1] ?? this.#fail("BadTagStart", "a < that begins no tag; write &lt; in text");
     if (this.#open.length === 0 && this.#root !== undefined) {
@@ -161,7 +161,7 @@ class XmlReader {
       const decoded = decodeReference(reference);
       return whole.endsWith(";") && decoded !== undefined
         ? decoded
-        : this.#fail("BadReference", `${whole} is no reference known here`);
+        : this.#fail("BadReference", `${whole} is not a known reference`);
     });
   }
 
@@ -177,7 +177,7 @@ class XmlReader {
   }
 }
 
-/** What stands between `&` and `;`. */
+/** Decodes the text between `&` and `;`. */
 function decodeReference(reference: string): string | undefined {
   const [, digits, hexDigits] = /^#(?:([0-9]{1,7})|x([0-9a-fA-F]{1,6}))$/.exec(reference) ?? [];
   const code = digits === undefined ? Number.parseInt(hexDigits ?? "", 16) : Number(digits);
@@ -218,7 +218,7 @@ export function escapeXml(value: string): string {
 
 type Splice = { readonly at: number; readonly removed: number; readonly inserted: string };
 
-/** Edits of one document, collected and then carried out at once. Edits of what is there already change nothing. */
+/** Collects edits to one document and applies them together. Setting a value that is already there changes nothing. */
 export class XmlEdits {
   readonly #text: string;
   readonly #splices: Splice[] = [];
@@ -264,7 +264,7 @@ export class XmlEdits {
     this.#splices.push({ at: start, removed: end - start, inserted: "" });
   }
 
-  /** Puts well-formed XML behind the last child, on a line of its own where the children have lines of their own. */
+  /** Appends well-formed XML after the last child, on its own line if the other children have their own lines. */
   append(element: XmlElement, fragment: string): void {
     const earlier = this.#appended.get(element);
     if (earlier === undefined) {
