@@ -34,7 +34,7 @@ const config = (user: object, cluster: object = {}): object => ({
 describe("a pod's service account", () => {
   const environment = { KUBERNETES_SERVICE_HOST: "fd00::1", KUBERNETES_SERVICE_PORT: "6443" };
 
-  test("says where the server is and who we are", async () => {
+  test("provides the server address and credentials", async () => {
     write("token", "t1\n");
     write("ca.crt", "authority");
     write("namespace", "twinrun\n");
@@ -63,7 +63,7 @@ describe("a pod's service account", () => {
     expect(await readToken()).toBe("Bearer t3");
   });
 
-  test("that is not there is said with the remedy, and may come later", async () => {
+  test("reports a missing token with the fix, and picks it up later", async () => {
     const source = openServiceAccount(directory, environment);
     await expect(source.read()).rejects.toThrow(/automountServiceAccountToken/);
     write("ca.crt", "authority");
@@ -123,14 +123,14 @@ contexts: [{ name: c, context: { cluster: k, user: u } }]
     expect(access.namespace).toBe("shop");
   });
 
-  test("of several files is the first that names something", async () => {
+  test("with several files, the first definition wins", async () => {
     const first = write("first", { users: [{ name: "u", user: { token: "first" } }] });
     const second = write("second", config({ token: "second" }));
     const access = await findAccess({ KUBECONFIG: `${first}:${second}` }).read();
     expect(access.headers).toEqual({ authorization: "Bearer first" });
   });
 
-  test("whose user signs in by a plug-in asks that, once while its token lives", async () => {
+  test("runs a credential plug-in once per token lifetime", async () => {
     const plugin = write(
       "plugin.cjs",
       `const fs = require("node:fs");
@@ -255,7 +255,7 @@ echo '{"apiVersion":"client.authentication.k8s.io/v1beta1","kind":"ExecCredentia
     await expect(openKubeconfigs([path]).read()).rejects.toThrow(failureWith(says));
   });
 
-  test("[kubeconfig-missing] as kubectl leaves it when it is emptied, and a file that is not there, hide nothing of the next", async () => {
+  test("[kubeconfig-missing] an emptied or missing file does not hide the next one", async () => {
     const emptied = write("emptied", { clusters: null, contexts: null, users: null, "current-context": "" });
     const good = write("good", config({ token: "t" }));
     const nulls = write("nulls", { clusters: [null, { name: "k", cluster: null }], contexts: [{ name: "d" }] });
@@ -309,7 +309,7 @@ contexts: [{ name: c, context: { cluster: k, user: u } }]
   ])("[kubeconfig-scheme] whose server is %s, with %j: %s", async (server, cluster, href) => {
     const access = await openKubeconfigs([write("config", config({ token: "t" }, { server, ...cluster }))]).read();
     expect(access.server.href).toBe(href);
-    // Nobody on the way is to read a token.
+    // A token must not be sent in plain text.
     expect(access.headers).toEqual(href.startsWith("https") ? { authorization: "Bearer t" } : {});
   });
 

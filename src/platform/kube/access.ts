@@ -1,5 +1,5 @@
 /**
- * Where the API server is and who we are there: a pod's service account, or a kubeconfig.
+ * API server address and credentials, from a pod's service account or a kubeconfig.
  *
  * Files are read again at least once a minute and after the server refused their content, so that rotated tokens and
  * certificates are used without a restart.
@@ -23,8 +23,8 @@ export type AccessSource = {
   /** Throws {@link KubeFailure} AccessUnusable. */
   read(): Promise<Access>;
   /**
-   * Called when the server has refused the access that was read; the next call reads it again. Requests that run side by side are
-   * refused one after the other, so an access that has been replaced meanwhile is passed over.
+   * Invalidates credentials that the server rejected, so that the next call reloads them. Concurrent requests are
+   * rejected one after another, so credentials that were already replaced are ignored.
    */
   forget(refused?: Access): void;
 };
@@ -61,7 +61,7 @@ function readServiceAccount(directory: string, environment: NodeJS.ProcessEnv): 
   const { KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port = "443" } = environment;
   if (host === undefined || host === "") {
     throw accessUnusable(
-      "there is no kubeconfig and this is no pod",
+      "there is no kubeconfig and this is not a pod",
       "set KUBECONFIG to the file that kubectl uses, or run in a pod that mounts its service account",
     );
   }
@@ -82,7 +82,7 @@ function readServiceAccount(directory: string, environment: NodeJS.ProcessEnv): 
   };
 }
 
-/** Keeps what was read for a minute. The kubelet replaces a token when a fifth of its life is left. */
+/** Caches the result for a minute. The kubelet rotates a token when a fifth of its lifetime is left. */
 function remember(read: () => Promise<Access>, onForget: () => void = () => undefined): AccessSource {
   let access: Promise<Access> | undefined;
   let latest: Access | undefined;

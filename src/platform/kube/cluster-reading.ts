@@ -1,4 +1,4 @@
-/** How commands read from a cluster, on the command line and in the web console. */
+/** Cluster read helpers for commands, shared by the CLI and the web console. */
 import { API_VERSION } from "../../api/custom-resource.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 import { known, type Known } from "../../lib/known.ts";
@@ -8,7 +8,7 @@ import { kindOf, type KubeObject, type ObjectRef, type ResourceKind } from "./ku
 
 export type ClusterReading = {
   readonly cluster: Cluster;
-  /** Options for every request: the signal, and how long it may take. */
+  /** The abort signal and timeout of every request. */
   readonly call: CallOptions;
 };
 
@@ -55,14 +55,14 @@ export function findObject<T extends KubeObject>(
   return cluster.read<T>(ref, call);
 }
 
-/** An API server answers 404 for a list of what it does not know. */
+/** The API server returns 404 when an unknown kind is listed. */
 function explainMissingKind(kind: ResourceKind): (error: unknown) => never {
   return (error) => {
     if (hasKubeCode(error, "NotFound")) {
       const remedy =
         kind.apiVersion === API_VERSION
-          ? "install Twinrun (kubectl twinrun doctor says more)"
-          : "install what brings it";
+          ? "install Twinrun (see kubectl twinrun doctor)"
+          : "install the component that provides them";
       throw new CliFailure("Failed", `this cluster has no ${kind.plural} (${kind.apiVersion}): ${remedy}`, {
         cause: error,
       });
@@ -71,7 +71,7 @@ function explainMissingKind(kind: ResourceKind): (error: unknown) => never {
   };
 }
 
-/** Whether a command can go on without what it failed to read: after any failure of the API server, but not after ^C. */
+/** True if a command can continue after this failed read: after any API server error, but not after ^C. */
 export const isBearable = (error: unknown): error is KubeFailure =>
   error instanceof KubeFailure && error.detail.code !== "Aborted";
 

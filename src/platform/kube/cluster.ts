@@ -1,8 +1,9 @@
 /**
- * One API server, as the rest of Twinrun talks to it: typed by the caller, plain JSON objects in and out.
+ * Kubernetes API client. Takes and returns plain JSON objects, typed by the caller.
  *
- * Contract: every call has a deadline and throws a {@link KubeFailure}; nothing is retried that may have been carried out. What
- * is sent is the caller's object as it is. Kinds that kube-object.ts does not know are asked for at the server, once.
+ * Contract: every call has a deadline and throws a {@link KubeFailure}. A request that may have been executed is not
+ * retried. Objects are sent unchanged. Kinds that kube-object.ts does not list are looked up once through API
+ * discovery.
  */
 import { type WebSocket } from "ws";
 import { type ObjectMeta } from "../../api/object-meta.ts";
@@ -35,7 +36,7 @@ export type ListPage<T> = { readonly items: readonly T[]; readonly resourceVersi
 export type ListResult<T> = { readonly items: T[]; readonly resourceVersion: string };
 
 export type WriteOptions = CallOptions & {
-  /** The server does everything but store. */
+  /** Runs the request without persisting its result. */
   readonly dryRun?: boolean | undefined;
   /** The manager of the fields of a create, patch or replace. */
   readonly fieldManager?: string | undefined;
@@ -72,9 +73,9 @@ export type WatchOptions = ListScope & {
   readonly resourceVersion: string;
   /** The server ends the watch after it. */
   readonly timeoutSeconds: number;
-  /** A watch that does not begin within this time is ended: a healthy server begins at once. */
+  /** Timeout for the response headers, which a healthy server sends immediately. */
   readonly answerMs: number;
-  /** The watch also ends when nothing was heard for this long, bookmarks included (the server sends one a minute). */
+  /** The watch also ends when nothing was received for this long, bookmarks included (the server sends one a minute). */
   readonly silenceMs: number;
   readonly signal?: AbortSignal | undefined;
 };
@@ -82,10 +83,7 @@ export type WatchOptions = ListScope & {
 export type ServerVersion = { readonly major: string; readonly minor: string; readonly gitVersion: string };
 
 const callTimeoutMs = 15_000;
-/**
- * The API server's own limit. With a shorter one, a page that a busy server could not send in time would be asked for again and
- * again.
- */
+/** The API server's own timeout. With a shorter one, a slow page from a busy server would be retried forever. */
 const listTimeoutMs = 60_000;
 /** Objects of 10 KB make pages of 2.5 MB: parsed in a few milliseconds, and not much to hold. */
 const pageSize = 250;
@@ -112,7 +110,7 @@ export class Cluster {
     return (await this.#connection.readAccess()).namespace;
   }
 
-  /** All objects as they are at one moment. */
+  /** Returns a consistent snapshot of all objects. */
   async list<T extends KubeObject>(
     kind: ResourceKind,
     scope: ListScope = {},
@@ -126,7 +124,7 @@ export class Cluster {
       if (!hasKubeCode(error, "Expired")) {
         throw error;
       }
-      // It took longer than etcd keeps the past. In one piece it cannot.
+      // etcd compacted the revision between two pages. An unpaginated list cannot expire.
       items.length = 0;
       return this.listPages<T>({ kind, ...scope, pageSize: 0 }, take, options);
     });
@@ -134,13 +132,13 @@ export class Cluster {
   }
 
   /**
-   * Lists the objects page by page, so that they need not all be in memory. Throws Expired when the server has forgotten the list.
+   * Lists the objects page by page, so that they need not all be in memory. Throws Expired when the continue token has expired.
    */
   async listPages<T extends KubeObject>(
     what: ListScope & {
       readonly kind: ResourceKind;
       readonly pageSize?: number;
-      /** Each page is asked for when this has resolved: for a receiver that may be slower than the server. */
+      /** Backpressure: awaited before each page is requested. */
       readonly whenReady?: () => Promise<void>;
     },
     take: (page: ListPage<T>) => void,
@@ -196,7 +194,7 @@ export class Cluster {
     return this.#apply(intent, { fieldManager, subresource: "status", ...options });
   }
 
-  /** A JSON merge patch; of a subresource where one is named. */
+  /** Applies a JSON merge patch to the object or one of its subresources. */
   async patch<T extends KubeObject>(
     ref: ObjectRef,
     patch: JsonMergePatch,
@@ -216,12 +214,12 @@ export class Cluster {
 
   /** Replaces the object only if it still has `object.metadata.resourceVersion`; otherwise the call fails with Conflict. */
   async replace<T extends KubeObject>(object: T, options: WriteOptions = {}): Promise<T> {
-    assert(object.metadata.resourceVersion !== undefined, `${object.kind} ${object.metadata.name}: replaced unseen`);
+    assert(object.metadata.resourceVersion !== undefined, `${object.kind} ${object.metadata.name}: no resourceVersion`);
     const path = pathOfObject(await this.#refOf(object));
     return this.#send<T>({ method: "PUT", path, query: queryOf(options), body: object }, options);
   }
 
-  /** Removes the object, or has its finalizers begin. An object that is already gone is no error. */
+  /** Deletes the object, or triggers its finalizers. A missing object is not an error. */
   async remove(ref: ObjectRef, options: RemoveOptions = {}): Promise<void> {
     const { uid, resourceVersion, gracePeriodSeconds, propagation } = options;
     const hasPreconditions = uid !== undefined || resourceVersion !== undefined;
@@ -237,7 +235,7 @@ export class Cluster {
 
   /**
    * PUT on `NAME/SUBRESOURCE`: a CertificateSigningRequest's `approval` and `status`, a VirtualMachineInstance's `unpause` (its
-   * kind's apiVersion is then `subresources.kubevirt.io/v1`). Undefined when the server says nothing but yes.
+   * kind's apiVersion is then `subresources.kubevirt.io/v1`). Undefined when the response has no body.
    */
   async putSubresource<T>(
     ref: ObjectRef,
@@ -279,15 +277,15 @@ export class Cluster {
     return this.readPath<ServerVersion>("/version", undefined, options);
   }
 
-  /** Whether the server has this kind in this version. Always asks. */
+  /** Checks that the server has this kind in this version, bypassing the cache. */
   async hasResource(kind: ResourceKind): Promise<boolean> {
     this.#kinds.delete(kind.apiVersion);
     return (await this.#listKinds(kind.apiVersion)).some(({ plural }) => plural === kind.plural);
   }
 
   /**
-   * Gives what happens to `onEvent` until the server ends the watch, which is its right at any time. Throws Expired when the events
-   * after `resourceVersion` are not kept any more.
+   * Calls `onEvent` until the server closes the watch, which it may do at any time. Throws Expired if `resourceVersion`
+   * is too old.
    */
   async watch<T extends KubeObject>(
     kind: ResourceKind,
@@ -397,7 +395,7 @@ export class Cluster {
     try {
       return (text === "" ? undefined : JSON.parse(text)) as T;
     } catch (cause) {
-      throw badAnswer(`${request.method} ${request.path}`, "the answer is no JSON", cause);
+      throw badAnswer(`${request.method} ${request.path}`, "the response is not JSON", cause);
     }
   }
 
@@ -429,7 +427,7 @@ async function undefinedIfMissing<T>(answer: Promise<T>): Promise<T | undefined>
   }
 }
 
-/** Items of a list do not say what they are. */
+/** List items have no apiVersion or kind. */
 function withKind<T extends KubeObject>(item: T, { apiVersion, kind }: ResourceKind): T {
   return { ...item, apiVersion, kind };
 }
@@ -440,7 +438,7 @@ const tags: Readonly<Record<string, "added" | "modified" | "deleted">> = {
   DELETED: "deleted",
 };
 
-/** An ERROR is thrown as the answer it would have been. */
+/** An ERROR event is thrown like an HTTP response with the same status. */
 function parseEvent<T extends KubeObject>(line: string, kind: ResourceKind, path: string): WatchEvent<T> {
   const request = `GET ${path}?watch`;
   const { type, object } = parseLine(line, request);
@@ -463,7 +461,7 @@ function parseLine(line: string, request: string): { readonly type: string; read
       return { type, object };
     }
   } catch (cause) {
-    throw badAnswer(request, "an event is no JSON", cause);
+    throw badAnswer(request, "an event is not JSON", cause);
   }
   throw badAnswer(request, "an event has no type or no object");
 }
@@ -473,13 +471,13 @@ type ListAnswer<T> = {
   readonly items?: readonly T[] | null;
 };
 
-/** `continueToken` asks for the next page, and is empty on the last one. Throws BadAnswer for what is no list. */
+/** `continueToken` is empty on the last page. Throws BadAnswer if the response is not a list. */
 function parseListAnswer<T extends KubeObject>(
   { metadata, items }: ListAnswer<T>,
   path: string,
 ): ListPage<T> & { readonly continueToken: string } {
   if (metadata?.resourceVersion === undefined) {
-    throw badAnswer(`GET ${path}`, "the answer is no list");
+    throw badAnswer(`GET ${path}`, "the response is not a list");
   }
   return { items: items ?? [], resourceVersion: metadata.resourceVersion, continueToken: metadata.continue ?? "" };
 }

@@ -1,4 +1,4 @@
-/** The server's words are checked against a real one in test/kubernetes/earlier-definitions.test.ts. */
+/** The server's messages are checked against a real one in test/kubernetes/earlier-definitions.test.ts. */
 import { expect, test } from "@jest/globals";
 import { silentLog } from "../telemetry/log.ts";
 import { parseRefusal } from "./kube-failure.ts";

@@ -1,9 +1,9 @@
 /**
- * Applies Twinrun's own objects to a server whose CustomResourceDefinitions are of an earlier release.
+ * CRD compatibility: applies Twinrun's objects to a server that has the CRDs of an earlier release.
  *
- * A rollback restores the definitions first and replaces the agents last, and people upgrade images before definitions. Server-side
- * apply then refuses a whole object for one field that the definition lacks. A status that cannot be written stays as it was, so the
- * operator would take a guest for protected that is not. What the server names is therefore left out, and the rest is applied.
+ * A rollback restores the CRDs first and replaces the agents last, and users upgrade images before CRDs. Server-side
+ * apply then rejects a whole object for one undeclared field. The status would go stale, and the operator would
+ * consider an unprotected VM protected. So the rejected fields are omitted, and the rest is applied.
  */
 import { isJson, isSameJson, type Json, readText } from "../../lib/json-merge.ts";
 import { monotonicMs } from "../telemetry/clock.ts";
@@ -19,7 +19,7 @@ type Omission = {
 
 type Learned = { readonly sinceMs: number; readonly omissions: Map<string, Omission> };
 
-/** After this time the whole object is tried again, because nothing tells of a new definition. */
+/** After this time the full object is tried again, because CRD updates are not watched. */
 const LEAVE_OUT_FOR_MS = 60_000;
 
 export class SchemaFit {
@@ -33,7 +33,7 @@ export class SchemaFit {
     this.#nowMs = nowMs;
   }
 
-  /** Calls `send` until the server takes what is left of `intent`. Any other failure is thrown as it is. */
+  /** Calls `send` until the server accepts the pruned `intent`. Other errors are rethrown. */
   async apply<T extends KubeObject, Answer>(intent: T, send: (fitted: T) => Promise<Answer>): Promise<Answer> {
     let fitted = leaveOutAll(intent, [...(this.#recall(intent.kind)?.omissions.values() ?? [])]);
     for (;;) {
@@ -70,7 +70,7 @@ export class SchemaFit {
   }
 }
 
-/** What selects an item of a list, such as `[node="a.example"]` or `[0]`. */
+/** A list item selector, such as `[node="a.example"]` or `[0]`. */
 const SELECTOR = /\[(?:"(?:[^"\\]|\\.)*"|[^\]"])*\]/g;
 const UNDECLARED = /(?:^|\s)\.([\w.]+): field not declared in schema/g;
 /**
@@ -80,7 +80,7 @@ const UNDECLARED = /(?:^|\s)\.([\w.]+): field not declared in schema/g;
 const OF_FAULT = /^(status\.(?:\w+\.)*faults)\.(\w+)$/;
 const REFUSED_VALUE = /^(?:Invalid|Unsupported) value: "([^"]*)"/;
 
-/** The server names only the first undeclared field of each object, in words, with status 500. */
+/** The server names only the first undeclared field of each object, in the message, with status 500. */
 function parseOmissions(error: unknown): readonly Omission[] {
   if (!(error instanceof KubeFailure) || !("says" in error.detail)) {
     return [];

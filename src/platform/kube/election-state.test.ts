@@ -6,13 +6,13 @@ const others: LeaseSpec = { holderIdentity: "b", leaseDurationSeconds: 15, acqui
 const candidate = { identity: "a", timing };
 
 describe("a lease", () => {
-  test("that is not there, or nobody's, or ours may be claimed", () => {
+  test("may be claimed if it is missing, free or ours", () => {
     expect(mayClaim(undefined, undefined, { ...candidate, nowMs: 0 })).toBe(true);
     expect(mayClaim({ ...others, holderIdentity: "" }, undefined, { ...candidate, nowMs: 0 })).toBe(true);
     expect(mayClaim({ ...others, holderIdentity: "a" }, undefined, { ...candidate, nowMs: 0 })).toBe(true);
   });
 
-  test("of another may be claimed when we saw it unchanged for its whole time, whatever its renewTime says", () => {
+  test("of another holder may be claimed once it was unchanged for its duration, regardless of renewTime", () => {
     const first = observe(undefined, "7", 1_000);
     expect(mayClaim(others, first, { ...candidate, nowMs: 15_999 })).toBe(false);
     expect(mayClaim(others, observe(first, "7", 16_000), { ...candidate, nowMs: 16_000 })).toBe(true);
@@ -21,7 +21,7 @@ describe("a lease", () => {
     expect(mayClaim({ ...others, leaseDurationSeconds: 1 }, first, { ...candidate, nowMs: 3_000 })).toBe(false);
   });
 
-  test("is written so that others and people see who has it since when", () => {
+  test("records its holder and acquire time", () => {
     expect(claim(undefined, candidate, "now")).toMatchObject({ acquireTime: "now", leaseTransitions: 0 });
     expect(claim(others, candidate, "now")).toMatchObject({
       holderIdentity: "a",

@@ -1,8 +1,9 @@
 /**
- * Who may lead, from what is known of a Lease. Pure.
+ * Leader election rules for a Lease. Pure.
  *
- * Wall clocks of different machines are never compared: a holder's time runs from when we saw its last renewal, on our own clock.
- * Safe because a leader gives up `leaseMs - renewMs` before anybody else may begin, counted from before it sent the renewal.
+ * Wall clocks of different hosts are never compared: expiry is measured on the local clock, from when the last renewal
+ * was observed. This is safe because a leader steps down `leaseMs - renewMs` before another may start, counted from
+ * before it sent the renewal.
  */
 export type ElectionTiming = {
   /** A holder that did not renew for so long may be replaced. */
@@ -24,7 +25,7 @@ export type LeaseSpec = {
 /** The version of the Lease that was seen, and when it was seen for the first time. */
 export type Observation = { readonly resourceVersion: string; readonly sinceMs: number };
 
-/** Seeing the same version again is no sign that the leader lives. */
+/** An unchanged version is not a sign of life, so it keeps its first timestamp. */
 export function observe(
   before: Observation | undefined,
   resourceVersion: string | undefined,
@@ -48,12 +49,12 @@ export function mayClaim(
   if (holder === "" || holder === identity) {
     return true;
   }
-  // The holder may have been told another time than we.
+  // The holder may be configured with a different duration.
   const leaseMs = Math.max(timing.leaseMs, (spec?.leaseDurationSeconds ?? 0) * 1_000);
   return observation !== undefined && nowMs - observation.sinceMs >= leaseMs;
 }
 
-/** The lease as we write it to get or keep it. */
+/** The spec that acquires or renews the Lease. */
 export function claim(
   spec: LeaseSpec | undefined,
   { identity, timing }: Omit<Candidate, "nowMs">,

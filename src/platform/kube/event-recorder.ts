@@ -1,9 +1,9 @@
 /**
- * What happened to an object, for `kubectl events`: events.k8s.io/v1.
+ * Kubernetes event recorder (events.k8s.io/v1).
  *
- * Contract: {@link EventRecorder.record} returns at once and never throws; events are written in order, one request at a time,
- * with the limits of {@link EventSeries}. They are words for people: when the server is away for long the newest are dropped, and
- * nothing may depend on one. Call it when something changed, not each time it is found to be so.
+ * Contract: {@link EventRecorder.record} returns immediately and never throws. Events are written in order, one request
+ * at a time, within the limits of {@link EventSeries}. Delivery is best effort: a long outage drops the newest events,
+ * so nothing may depend on one. Record state changes, not every observation of a state.
  */
 import { randomBytes } from "node:crypto";
 import { type Clock, monotonicClock } from "../telemetry/clock.ts";
@@ -17,9 +17,9 @@ import { sleep } from "../telemetry/sleep.ts";
 
 export type EventRecorderOptions = {
   readonly cluster: Pick<Cluster, "create" | "patch">;
-  /** The program that reports, such as `twinrun.dev/operator`. */
+  /** The reporting controller, such as `twinrun.dev/operator`. */
   readonly controller: string;
-  /** The instance of the program: the name of its pod or node. */
+  /** The reporting instance: a pod or node name. */
   readonly instance: string;
   readonly log?: Log | undefined;
   readonly clock?: Clock | undefined;
@@ -32,9 +32,9 @@ export type RecordedEvent = {
   readonly type?: "Normal" | "Warning" | undefined;
   /** Stable, in PascalCase: `FailedOver`. */
   readonly reason: string;
-  /** What was being done, in PascalCase: `Failover`. */
+  /** The operation, in PascalCase: `Failover`. */
   readonly action: string;
-  /** A sentence for people. */
+  /** The human-readable message. */
   readonly note: string;
 };
 
@@ -67,7 +67,7 @@ export class EventRecorder {
     this.#series = new EventSeries(({ name }) => `${name.slice(0, 200)}.${randomHex()}`, options.timing);
   }
 
-  /** Events that were not written: there were too many, or the server was away. */
+  /** Events dropped by the rate limit or during an API server outage. */
   get droppedCount(): number {
     return this.#droppedCount;
   }
@@ -92,7 +92,7 @@ export class EventRecorder {
     }
   }
 
-  /** Writes what was recorded, for as long as it takes up to `withinMs`, and takes no more. */
+  /** Flushes the queue for up to `withinMs`, then stops accepting events. */
   async stop(withinMs = 2_000): Promise<void> {
     clearTimeout(this.#timer);
     const timer = setTimeout(() => {
@@ -127,7 +127,7 @@ export class EventRecorder {
       return;
     }
     if (this.#waiting.length >= waitingMax) {
-      this.#drop("the API server takes none");
+      this.#drop("the queue is full");
       return;
     }
     this.#waiting.push(sending);
@@ -151,9 +151,9 @@ export class EventRecorder {
       } catch (error) {
         const mayPass = hasKubeCode(error, "Unreachable", "TimedOut", "ServerTrouble", "TooManyRequests");
         if (!mayPass || tries === triesMax) {
-          // The event of a series lives for an hour by default; in a namespace that is being deleted nothing is made.
+          // A series' event expires after an hour by default, and a terminating namespace rejects new events.
           this.#series.forget(sending.key);
-          this.#drop("the API server does not take it", error);
+          this.#drop("the API server did not accept it", error);
           return;
         }
         await sleep(500 * 2 ** tries, signal);
@@ -199,7 +199,7 @@ export class EventRecorder {
 
 const randomHex = (): string => randomBytes(8).toString("hex");
 
-/** Events about what is in no namespace go to `default`. */
+/** Events of cluster-scoped objects go to `default`. */
 function subjectOf({ metadata: { namespace = "default", name, uid } }: KubeObject): EventSubject {
   return { namespace, name, uid: uid ?? `${namespace}/${name}` };
 }
@@ -210,6 +210,6 @@ function referenceTo({ apiVersion, kind, metadata: { namespace, name, uid, resou
 
 function cut(text: string, bytesMax: number): string {
   const bytes = Buffer.from(text, "utf8");
-  // A letter that was cut in two is left out.
+  // Drop a partial UTF-8 character.
   return bytes.length <= bytesMax ? text : `${bytes.toString("utf8", 0, bytesMax - 3).replace(/\uFFFD+$/, "")}…`;
 }

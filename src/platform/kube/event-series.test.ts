@@ -32,7 +32,7 @@ describe("events", () => {
     expect(series.note("k", subject, 360_001)).toEqual({ tag: "create", name: "web.3" });
   });
 
-  test("one object cannot fill the store, and others are not hurt by it", () => {
+  test("the rate limit of one object does not affect others", () => {
     const series = open();
     const tags = Array.from({ length: 30 }, (_, index) => series.note(`k${index}`, subject, 0).tag);
     expect(tags.filter((tag) => tag === "create")).toHaveLength(25);

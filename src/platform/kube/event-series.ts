@@ -1,9 +1,9 @@
 /**
- * Which events are written, and which only count. Pure: time comes in.
+ * Event deduplication and rate limiting. Pure: the caller passes the time.
  *
- * The same event of the same object again within six minutes becomes a count on the one that was written (a series), and that
- * count is written at once for the second and then at most once a minute. An object that has too many different ones loses
- * some: 25 at once, then one every 30 s.
+ * An event that repeats within six minutes increments the count of the existing one (a series). The count is written
+ * immediately for the first repeat, then at most once a minute. Distinct events are limited per object: a burst of 25,
+ * then one every 30 s.
  */
 export type SeriesTiming = {
   readonly seriesMs: number;
@@ -47,7 +47,7 @@ type Series = {
 };
 type Allowance = { left: number; atMs: number };
 
-/** The most series that are remembered. If there are more, the one that was not seen for the longest time is forgotten. */
+/** Beyond this, the least recently seen series is evicted. */
 const rememberedMax = 1_000;
 
 export class EventSeries {
@@ -56,13 +56,13 @@ export class EventSeries {
   readonly #series = new Map<string, Series>();
   readonly #allowances = new Map<string, Allowance>();
 
-  /** `newName` gives a name for an event about an object, never twice the same. */
+  /** `newName` generates a unique event name. */
   constructor(newName: (subject: EventSubject) => string, timing: SeriesTiming = defaultSeriesTiming) {
     this.#newName = newName;
     this.#timing = timing;
   }
 
-  /** `key` is all that makes two events the same. */
+  /** Events with the same `key` are duplicates. */
   note(key: string, subject: EventSubject, nowMs: number): EventDecision {
     const known = this.#series.get(key);
     if (known !== undefined && nowMs - known.seenAtMs < this.#timing.seriesMs) {
@@ -87,12 +87,12 @@ export class EventSeries {
       .map((series) => countOf(series, nowMs));
   }
 
-  /** Whether counts wait for their time. */
+  /** True if any count is still to be written. */
   hasUnwritten(): boolean {
     return [...this.#series.values()].some(({ count, writtenCount }) => count > writtenCount);
   }
 
-  /** The event is not there (any more): the next one of its kind is written anew. */
+  /** Drops a series whose event does not exist, so that the next occurrence creates one. */
   forget(key: string): void {
     this.#series.delete(key);
   }
@@ -117,7 +117,7 @@ function countOf(series: Series, nowMs: number): { readonly tag: "count" } & Ser
   return { tag: "count", key, namespace, name, count };
 }
 
-/** The end of a Map is what was set last. */
+/** A Map iterates in insertion order, so its first key is the least recently used. */
 function remember<Value>(values: Map<string, Value>, key: string, value: Value): void {
   values.delete(key);
   values.set(key, value);

@@ -1,6 +1,6 @@
 /**
- * Programs that a kubeconfig names to sign in (`users[].user.exec`), run as kubectl runs them: they are told which cluster it is for,
- * what they say is shown, and they may ask at the terminal.
+ * Credential plug-ins of a kubeconfig (`users[].user.exec`). As with kubectl, they receive the cluster info, their
+ * stderr is shown, and they may prompt on the terminal.
  */
 import { spawn } from "node:child_process";
 import { isJson, type Json, readObjects, readText } from "../../lib/json-merge.ts";
@@ -15,7 +15,7 @@ type Kept = { readonly key: string; readonly credential: Credential; readonly ex
 
 const API_GROUP = "client.authentication.k8s.io/";
 
-/** Remembers what the program answered until it expires, or until the server refuses it. */
+/** Caches the plug-in's credential until it expires or the server rejects it. */
 export class SignIn {
   #kept: Kept | undefined;
 
@@ -23,7 +23,7 @@ export class SignIn {
     this.#kept = undefined;
   }
 
-  /** `cluster` is what the program may learn about the cluster. Throws AccessUnusable. */
+  /** `cluster` is the cluster info for the plug-in. Throws AccessUnusable. */
   async ask(exec: Json, cluster: Json): Promise<Credential> {
     const key = JSON.stringify([exec, cluster]);
     if (this.#kept?.key !== key || Date.now() >= this.#kept.expiresAtMs) {
@@ -38,7 +38,7 @@ async function askProgram(exec: Json, cluster: Json): Promise<Omit<Kept, "key">>
   const apiVersion = readText(exec, "apiVersion") ?? "";
   if (command === "" || !apiVersion.startsWith(API_GROUP)) {
     throw accessUnusable(
-      `the kubeconfig names a sign-in program without ${command === "" ? "command" : "a known apiVersion"}`,
+      `the kubeconfig names a credential plug-in without ${command === "" ? "command" : "a known apiVersion"}`,
       `correct exec in it (${API_GROUP}v1)`,
     );
   }
@@ -60,7 +60,7 @@ function decideInteractive(command: string, mode: string | undefined): boolean {
   const isTerminal = process.stdin.isTTY;
   if (mode === "Always" && !isTerminal) {
     throw accessUnusable(
-      `the sign-in program ${command} has to ask you something, and standard input is no terminal`,
+      `the credential plug-in ${command} is interactive, but standard input is not a terminal`,
       "run this at a terminal",
     ).withSubcode("NoTerminal");
   }
@@ -81,14 +81,14 @@ function runProgram(exec: Json, command: string, { interactive, env }: Run): Pro
     child.once("error", (cause) => {
       const hint = readText(exec, "installHint")?.replaceAll(/[^\P{C}\n]/gu, "");
       const remedy = hint ?? "install it, or correct exec.command in the kubeconfig";
-      reject(accessUnusable(`the sign-in program ${command} cannot be started`, remedy, cause));
+      reject(accessUnusable(`the credential plug-in ${command} cannot be started`, remedy, cause));
     });
     child.once("close", (status, killedBy) => {
       if (status === 0) {
         resolve(output);
       } else {
-        const remedy = "see what it said above; `kubectl get nodes` runs it, too";
-        reject(accessUnusable(`the sign-in program ${command} failed (${killedBy ?? `status ${status}`})`, remedy));
+        const remedy = "see its output above; `kubectl get nodes` runs it, too";
+        reject(accessUnusable(`the credential plug-in ${command} failed (${killedBy ?? `status ${status}`})`, remedy));
       }
     });
   });
@@ -102,7 +102,7 @@ function parseCredential(text: string, command: string, apiVersion: string): Omi
   const isWhole = (cert === undefined) === (key === undefined) && (token ?? cert) !== undefined;
   if (!isWhole || readText(answer, "apiVersion") !== apiVersion) {
     throw accessUnusable(
-      `the sign-in program ${command} gives no token and no certificate with its key as ${apiVersion}`,
+      `the credential plug-in ${command} returned neither a token nor a certificate and key as ${apiVersion}`,
       "update it, or correct exec.apiVersion in the kubeconfig",
     ).withSubcode("NoToken");
   }

@@ -6,7 +6,7 @@ import { readObjects, readPath } from "../../lib/json-merge.ts";
 import { type Cluster } from "./cluster.ts";
 import { kindOf, type KubeObject } from "./kube-object.ts";
 
-/** If another manager has written `field` of the object's spec, all of that manager's fields pass to `manager`. Returns whether so. */
+/** If another manager owns `field` of the spec, transfers all of its fields to `manager` and returns true. */
 export async function takeOverFields(
   cluster: Pick<Cluster, "patch">,
   { apiVersion, kind, metadata }: KubeObject,

@@ -13,7 +13,7 @@ afterEach(() => {
   opened.splice(0).forEach((each) => each.close());
 });
 
-/** A server that answers as told, and a connection to it whose token is the number of times it was forgotten. */
+/** A scripted server, and a connection to it whose token counts its invalidations. */
 async function serve(answer: Answer, path = ""): Promise<{ connection: HttpConnection; sockets: Set<Socket> }> {
   let count = 0;
   const sockets = new Set<Socket>();
@@ -65,7 +65,7 @@ describe("a request", () => {
     expect(await codeOf(busy.send(get))).toBe("TooManyRequests");
   });
 
-  test("is sent once more with a token that was read anew", async () => {
+  test("is retried once with a reloaded token", async () => {
     const { connection } = await serve((request, response) => {
       response.writeHead(request.headers.authorization === "Bearer 1" ? 200 : 401).end("in");
     });
@@ -77,7 +77,7 @@ describe("a request", () => {
   test.each([
     ["PATCH", "none"],
     ["POST", "Unreachable"],
-  ] as const)("%s on a kept connection that the server closes meanwhile: %s", async (method, expected) => {
+  ] as const)("%s on a keep-alive connection that the server closes meanwhile: %s", async (method, expected) => {
     const { connection } = await serve((request, response, count) => {
       if (count === 2) {
         request.socket.destroy();
@@ -89,7 +89,7 @@ describe("a request", () => {
     expect(await codeOf(connection.send({ ...get, method, body: "{}" }))).toBe(expected);
   });
 
-  test("is given up after its time, or when the caller does not want it any more", async () => {
+  test("can time out or be aborted", async () => {
     const { connection } = await serve(() => undefined);
     expect(await codeOf(connection.send({ ...get, timeoutMs: 30 }))).toBe("TimedOut");
     const stop = new AbortController();
@@ -99,7 +99,7 @@ describe("a request", () => {
     expect(await codeOf(connection.send({ ...get, signal: stop.signal }))).toBe("Aborted");
   });
 
-  test("that nobody answers is Unreachable, half an answer too", async () => {
+  test("is Unreachable if the response is missing or truncated", async () => {
     const { connection } = await serve((_request, response) => {
       response.writeHead(200, { "content-length": 100 }).write("half");
       setTimeout(() => response.destroy(), 10);
@@ -179,7 +179,7 @@ describe("a stream", () => {
     const text = `{"a":"ü"}\n{"b":${"1".repeat(200_000)}}\nlast\n`;
     const bytes = Buffer.from(text);
     const { connection } = await serve((_request, response) => {
-      response.write(bytes.subarray(0, 7)); // In the middle of a letter.
+      response.write(bytes.subarray(0, 7)); // In the middle of a character.
       setTimeout(() => response.end(bytes.subarray(7)), 10);
     });
     const lines: string[] = [];
@@ -187,7 +187,7 @@ describe("a stream", () => {
     expect(lines).toEqual(text.split("\n").slice(0, 3));
   });
 
-  test("lasts while something is heard, and ends with TimedOut when nothing is", async () => {
+  test("stays open while data arrives, and fails with TimedOut when idle", async () => {
     const { connection } = await serve((_request, response) => {
       let left = 8;
       const timer = setInterval(() => {
@@ -205,7 +205,7 @@ describe("a stream", () => {
     expect(performance.now() - fromMs).toBeGreaterThan(500);
   });
 
-  test("goes on when this process was held up for longer than the silence, and a line came meanwhile", async () => {
+  test("survives a process stall beyond the idle timeout if a line arrived meanwhile", async () => {
     const responses: ServerResponse[] = [];
     const { connection } = await serve((_request, response) => {
       responses.push(response);
@@ -220,14 +220,14 @@ describe("a stream", () => {
     expect(lines).toEqual(["first", "second"]);
   });
 
-  test("that does not begin is not waited for as long as for the next word", async () => {
+  test("has a shorter timeout for its headers than for its data", async () => {
     const { connection } = await serve(() => undefined);
     expect(await codeOf(connection.stream({ ...get, timeoutMs: 50, silenceMs: 60_000 }, () => undefined))).toBe(
       "TimedOut",
     );
   });
 
-  test("that is refused, cut or not understood says so", async () => {
+  test("reports a refusal, a truncation or a parse error", async () => {
     const { connection } = await serve((_request, response, count) => {
       if (count === 1) {
         response.writeHead(410).end("{}");

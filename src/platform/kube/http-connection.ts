@@ -1,12 +1,12 @@
 /**
- * HTTP to one API server: whole answers with a deadline, and streams of lines that end when nothing is heard.
+ * HTTP client for one API server: requests with a deadline, and line streams with an idle timeout.
  *
- * Every failure is a {@link KubeFailure}. Connections are kept and used again; when the certificate or the CA has changed, new
- * ones are made. What was surely not carried out is sent again: a refused token after reading it anew, "too many requests"
- * after the time the server names, and anything but a POST on a kept connection that turns out to be closed.
+ * Every error is a {@link KubeFailure}. Connections are reused until the certificate or the CA changes. Only safe cases
+ * are retried: a rejected token after reloading it, status 429 after Retry-After, and anything but a POST on a reused
+ * connection that turns out to be closed.
  *
- * Why node:https and not the library's client (undici): it costs 6 MiB and not 27, and lets us set a socket's keep-alive, which
- * is what finds a half-open watch.
+ * Uses node:https instead of the library's client (undici): it costs 6 MiB instead of 27, and exposes TCP keep-alive,
+ * which detects a half-open watch.
  */
 import { createHash } from "node:crypto";
 import type { Agent as HttpAgent } from "node:http";
@@ -36,7 +36,7 @@ export class HttpConnection {
     this.#source = source;
   }
 
-  /** The access that the source gives now. */
+  /** The current address and credentials. */
   readAccess(): Promise<Access> {
     return this.#source.read();
   }
@@ -50,7 +50,7 @@ export class HttpConnection {
     return { access: proxy === undefined ? access : { ...access, sessions: undefined }, agent };
   }
 
-  /** Returns the body of a successful answer. */
+  /** Returns the body of a successful response. */
   async send(request: HttpRequest): Promise<string> {
     const deadlineMs = performance.now() + request.timeoutMs;
     for (let attempt = 1; ; attempt += 1) {
@@ -58,12 +58,12 @@ export class HttpConnection {
       const exchange = new Exchange({ ...request, timeoutMs: Math.max(1, deadlineMs - performance.now()) }, (part) => {
         text += part;
         if (text.length > answerLengthMax) {
-          throw badAnswer(nameRequest(request), `the answer is longer than ${answerLengthMax} characters`);
+          throw badAnswer(nameRequest(request), `the response is longer than ${answerLengthMax} characters`);
         }
       });
       const failure = await this.#run(exchange);
       const body = text;
-      text = ""; // A kept connection holds on to its last exchange, and so to this variable.
+      text = ""; // A pooled connection holds on to its last exchange, and so to this variable.
       if (failure === undefined) {
         return body;
       }
@@ -75,7 +75,7 @@ export class HttpConnection {
     }
   }
 
-  /** Gives every line to `onLine` until the server ends the stream, the signal is aborted or nothing is heard for `silenceMs`. */
+  /** Calls `onLine` until the server ends the stream, the signal is aborted or no data arrives for `silenceMs`. */
   async stream(request: StreamRequest, onLine: (line: string) => void): Promise<void> {
     let rest = "";
     const exchange = new Exchange(request, (part) => {
@@ -92,7 +92,7 @@ export class HttpConnection {
     }
   }
 
-  /** Ends what is under way, too. */
+  /** Also aborts requests in flight. */
   close(): void {
     this.#transport?.agent.destroy();
     for (const exchange of this.#running) {
@@ -136,7 +136,7 @@ export class HttpConnection {
   }
 }
 
-/** How long to wait before the same request is sent again; undefined when it must not or need not be. */
+/** The delay before a retry; undefined if a retry is unsafe or useless. */
 function decideRetry(
   failure: KubeFailure,
   { method, isOnUsedSocket, wasTurnedAway }: Exchange,

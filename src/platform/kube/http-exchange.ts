@@ -1,4 +1,4 @@
-/** One request to an API server and its answer: in a shared HTTP/2 session if the access has one with room, else by HTTP/1.1. */
+/** One HTTP request and response. Uses a shared HTTP/2 session if one has capacity, and HTTP/1.1 otherwise. */
 import { type Agent, type ClientRequest, type IncomingHttpHeaders, request as requestHttp } from "node:http";
 import type { ClientHttp2Stream } from "node:http2";
 import { request as requestHttps } from "node:https";
@@ -18,7 +18,7 @@ export type HttpRequest = {
   readonly signal?: AbortSignal | undefined;
 };
 
-/** A dead watch is found after this and ten seconds more (libuv asks ten times, a second apart). */
+/** A dead watch is found after this and ten seconds more (libuv sends ten probes, a second apart). */
 const keepAliveAfterMs = 10_000;
 const refusalLengthMax = 1024 * 1024;
 /** An error code of HTTP/2 (RFC 9113, section 7). */
@@ -45,13 +45,13 @@ export class Exchange {
     return this.#request.method;
   }
 
-  /** Whether the connection had served before: the server may have closed it just when we wrote. */
+  /** True for a reused connection, which the server may have closed just as the request was written. */
   get isOnUsedSocket(): boolean {
     const sent = this.#sent;
     return sent !== undefined && (isShared(sent) || sent.reusedSocket);
   }
 
-  /** Whether the server has said that it did not begin the request, as it does for those that cross the end of a session. */
+  /** True if the server reported that it did not process the request, as happens while a session closes. */
   get wasTurnedAway(): boolean {
     return this.#sent !== undefined && isShared(this.#sent) && this.#sent.rstCode === REFUSED_STREAM;
   }
@@ -130,7 +130,7 @@ export class Exchange {
       };
       if (isShared(sent)) {
         sent.on("error", reject).on("close", () => {
-          reject(new Error("the stream was closed before the end of its answer"));
+          reject(new Error("the stream was closed before the end of its response"));
         });
         sent.on("response", (headers) => {
           read({ status: headers[":status"] ?? 0, headers, body: sent });

@@ -1,6 +1,6 @@
 /**
- * Pings a WebSocket, so that nothing between takes it for idle, and ends it when nothing has been heard for half a minute: a node
- * that lost power says no goodbye.
+ * WebSocket keepalive. Pings so that proxies do not consider the socket idle, and terminates it after 30 s without
+ * traffic, because a node that loses power does not close its connections.
  */
 import { type WebSocket } from "ws";
 

@@ -5,7 +5,7 @@ const status = (fields: object): string => JSON.stringify({ kind: "Status", apiV
 
 type Case = { readonly when: string; readonly status: number; readonly body: string; readonly code: KubeFailureCode };
 
-describe("an answer of the API server", () => {
+describe("an API server response", () => {
   test.each<Case>([
     { when: "401", status: 401, body: status({ message: "Unauthorized" }), code: "Unauthorized" },
     { when: "403", status: 403, body: status({ reason: "Forbidden" }), code: "Forbidden" },
@@ -30,7 +30,7 @@ describe("an answer of the API server", () => {
     expect(failure.message).toMatch(/^GET \/api: .+; .+/);
   });
 
-  test("tells the fields that are wrong, and how long to wait", () => {
+  test("has the invalid fields and the retry delay", () => {
     const causes = [{ reason: "FieldValueInvalid", message: "Invalid value: 0", field: "spec.x" }];
     expect(
       parseRefusal({ request: "PUT /a", status: 422, body: status({ details: { causes } }) }).detail,

@@ -1,19 +1,19 @@
 /**
- * Everything that can go wrong between us and the API server, one code per problem, each with the remedy in its message.
- * What the server and Node report is translated here and nowhere else; the original stays in `cause`.
+ * Kubernetes client errors: one code per cause, with the fix in the message. Errors from the server and from Node are
+ * translated only here, and the original stays in `cause`. The logged field "says" has the server's message.
  */
 import { Failure, messageOf } from "../../lib/failure.ts";
 
-/** A field the server found fault with. */
+/** A field that failed the server's validation. */
 export type FaultyField = { readonly field: string; readonly message: string };
 
 export type KubeFailureDetail =
   | { readonly code: "NotFound"; readonly says: string }
-  /** `create` of what is there. */
+  /** `create` of an existing object. */
   | { readonly code: "AlreadyExists"; readonly says: string }
   /** The object changed meanwhile, another manager owns the field, or a precondition does not hold. */
   | { readonly code: "Conflict"; readonly says: string }
-  /** The server, a policy or a webhook does not take the object. Sending it again changes nothing. */
+  /** The server, a policy or a webhook rejected the object. Retrying does not help. */
   | { readonly code: "Refused"; readonly says: string; readonly fields: readonly FaultyField[] }
   /** Refused by RBAC, or by an admission plug-in. */
   | { readonly code: "Forbidden"; readonly says: string }
@@ -23,12 +23,12 @@ export type KubeFailureDetail =
   | { readonly code: "TooManyRequests"; readonly says: string; readonly retryAfterMs: number }
   /** A status of 500 and more. */
   | { readonly code: "ServerTrouble"; readonly says: string; readonly status: number; readonly retryAfterMs?: number }
-  /** No connection, or it ended before the answer: what was sent may have been carried out. */
+  /** No connection, or it closed before the response. The request may have been executed. */
   | { readonly code: "Unreachable"; readonly reason: string }
-  /** The server is not reachable, because no answer came in time. */
+  /** No response arrived in time. */
   | { readonly code: "TimedOut"; readonly afterMs: number }
   | { readonly code: "Untrusted"; readonly reason: string }
-  /** An answer that is not what an API server says. */
+  /** A malformed response. */
   | { readonly code: "BadAnswer"; readonly reason: string }
   /** The caller's signal was aborted. */
   | { readonly code: "Aborted" }
@@ -47,7 +47,7 @@ export function hasKubeCode(
   return error instanceof KubeFailure && codes.includes(error.detail.code);
 }
 
-/** The parts of metav1.Status that say something. */
+/** The relevant fields of metav1.Status. */
 type Status = {
   readonly reason?: string;
   readonly message?: string;
@@ -94,23 +94,25 @@ function failureOf(read: Read, sentence: Sentence): KubeFailure {
     case 403:
       return new KubeFailure(
         { code: "Forbidden", says },
-        sentence("grant the right by RBAC (the chart's roles have what Twinrun needs), or ask whoever made the policy"),
+        sentence(
+          "grant the permission through RBAC (the chart's roles have what Twinrun needs), or contact the policy's owner",
+        ),
       );
     case 404:
-      return new KubeFailure({ code: "NotFound", says }, sentence("install the resource or make the object first"));
+      return new KubeFailure({ code: "NotFound", says }, sentence("install the resource or create the object first"));
     case 409:
       return told.reason === "AlreadyExists"
         ? new KubeFailure(
             { code: "AlreadyExists", says },
-            sentence("choose another name or delete the one that is there"),
+            sentence("choose another name or delete the existing object"),
           )
-        : new KubeFailure({ code: "Conflict", says }, sentence("read the object again and decide anew"));
+        : new KubeFailure({ code: "Conflict", says }, sentence("read the object again and retry"));
     case 410:
       return new KubeFailure({ code: "Expired", says }, sentence("list again"));
     case 429:
       return new KubeFailure(
         { code: "TooManyRequests", says, retryAfterMs: after ?? 1_000 },
-        sentence("wait; if it goes on, raise Twinrun's share in API Priority and Fairness"),
+        sentence("wait; if this persists, raise Twinrun's share in API Priority and Fairness"),
       );
     default:
       return status >= 500 ? serverTrouble(read, sentence) : refused(read, sentence);
@@ -124,13 +126,13 @@ function serverTrouble({ status, says, told, after }: Read, sentence: Sentence):
   }
   return new KubeFailure(
     { code: "ServerTrouble", says, status, ...(after === undefined ? {} : { retryAfterMs: after }) },
-    sentence("look at the API server, etcd and any webhook that the answer names"),
+    sentence("check the API server, etcd and any webhook named in the response"),
   );
 }
 
 function refused({ says, told }: Read, sentence: Sentence): KubeFailure {
   const fields = (told.details?.causes ?? []).map(({ field = "", message = "" }) => ({ field, message }));
-  return new KubeFailure({ code: "Refused", says, fields }, sentence("correct what it names"));
+  return new KubeFailure({ code: "Refused", says, fields }, sentence("correct the reported fields"));
 }
 
 function parseStatus(body: string): Status {
@@ -138,7 +140,7 @@ function parseStatus(body: string): Status {
     const parsed: unknown = JSON.parse(body);
     return typeof parsed === "object" && parsed !== null ? parsed : {};
   } catch {
-    return {}; // Proxies answer in HTML, some paths in words.
+    return {}; // Proxies return HTML, and some paths return plain text.
   }
 }
 
@@ -149,7 +151,7 @@ const codeOf = (error: unknown): string => {
 
 const untrusted = /^(CERT_|DEPTH_ZERO_|SELF_SIGNED_|UNABLE_TO_|INVALID_|ERR_TLS_CERT_|ERR_SSL_|EPROTO$|ERR_OSSL_)/;
 
-/** Makes a failure from an error that Node reported for a connection. */
+/** Translates a connection error from Node. */
 export function parseConnectionFailure(error: unknown, server: string): KubeFailure {
   if (error instanceof KubeFailure) {
     return error;
@@ -158,14 +160,14 @@ export function parseConnectionFailure(error: unknown, server: string): KubeFail
   if (untrusted.test(code)) {
     return new KubeFailure(
       { code: "Untrusted", reason: code },
-      `no trust between us and the API server at ${server} (${text}): give the CA of its certificate and a client certificate or ` +
-        "token that it knows, and check the clocks",
+      `TLS verification with the API server at ${server} failed (${text}): provide its CA and a client certificate or ` +
+        "token that it accepts, and check the clocks",
       { cause: error },
     );
   }
   return new KubeFailure(
     { code: "Unreachable", reason: code === "" ? text : code },
-    `the API server at ${server} cannot be reached (${text}): check that it runs, its address and the network between`,
+    `the API server at ${server} cannot be reached (${text}): check that it is running, its address and the network`,
     { cause: error },
   );
 }
@@ -173,20 +175,20 @@ export function parseConnectionFailure(error: unknown, server: string): KubeFail
 export function timedOut(request: string, afterMs: number): KubeFailure {
   return new KubeFailure(
     { code: "TimedOut", afterMs },
-    `${request}: nothing was heard for ${Math.round(afterMs)} ms; check the API server and the network between`,
+    `${request}: no response for ${Math.round(afterMs)} ms; check the API server and the network`,
   );
 }
 
 export function badAnswer(request: string, reason: string, cause?: unknown): KubeFailure {
   return new KubeFailure(
     { code: "BadAnswer", reason },
-    `${request}: ${reason}; check that the address is that of an API server and that no proxy changes its answers`,
+    `${request}: ${reason}; check that the address is that of an API server and that no proxy changes its responses`,
     { cause },
   );
 }
 
 export function aborted(request: string): KubeFailure {
-  return new KubeFailure({ code: "Aborted" }, `${request}: given up by the caller`);
+  return new KubeFailure({ code: "Aborted" }, `${request}: aborted by the caller`);
 }
 
 export function accessUnusable(reason: string, remedy: string, cause?: unknown): KubeFailure {

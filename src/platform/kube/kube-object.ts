@@ -1,7 +1,7 @@
 /**
- * Objects of the API server as JSON has them (times are strings), the kinds we know, and where they live on the server.
+ * Kubernetes object types (JSON, so times are strings), the known kinds, and their API paths.
  *
- * An object is named by an {@link ObjectRef}, a cached one by its key: `namespace/name`, or `name` where there is none.
+ * An {@link ObjectRef} identifies an object. Caches use its key: `namespace/name`, or `name` if it is cluster-scoped.
  */
 import { type ObjectMeta } from "../../api/object-meta.ts";
 import { assert } from "../../lib/assert.ts";
@@ -18,7 +18,7 @@ export type ResourceKind = {
 
 export type ObjectRef = {
   readonly kind: ResourceKind;
-  /** Must be there for namespaced kinds and nowhere else. */
+  /** Required for namespaced kinds, and forbidden for others. */
   readonly namespace?: string | undefined;
   readonly name: string;
 };
@@ -29,7 +29,7 @@ const define = (apiVersion: string, namespaced: boolean, pluralByKind: Readonly<
 const namespaced = true;
 const clusterWide = false;
 
-/** Kinds that need no question to the server about their plural. Others are asked for once. */
+/** Kinds that need no API discovery. Others are discovered once. */
 const knownKinds: readonly ResourceKind[] = [
   ...define("v1", clusterWide, { Namespace: "namespaces", Node: "nodes", PersistentVolume: "persistentvolumes" }),
   ...define("v1", namespaced, {
@@ -82,7 +82,7 @@ export function findKnownKind(apiVersion: string, kind: string): ResourceKind | 
   return kindByName.get(keyOfKind(apiVersion, kind));
 }
 
-/** A kind that stands in the list above; naming another one is a bug. */
+/** Looks up a known kind. Any other kind is a bug. */
 export function kindOf(apiVersion: string, kind: string): ResourceKind {
   const known = findKnownKind(apiVersion, kind);
   assert(known !== undefined, `${apiVersion} ${kind} is not among the known kinds of src/platform/kube/kube-object.ts`);

@@ -1,6 +1,6 @@
 /**
- * A kubeconfig as kubectl reads it (client-go, tools/clientcmd): several files count as one, in which the first to name something
- * wins; files that are not there are passed over; any field may be null or empty, which means that it is not set.
+ * Kubeconfig loader, compatible with kubectl (client-go, tools/clientcmd). Files are merged, and the first definition
+ * wins. Missing files are skipped. A null or empty field is unset.
  */
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, resolve } from "node:path";
@@ -30,11 +30,11 @@ export async function openKubeconfig(
   const contextName = wantedContext ?? config.currentContext ?? "";
   const chosen = choose(config, contextName, paths.join(", "));
   const access = accessOf(chosen);
-  // Like kubectl, tells an unencrypted server nothing but whom to act for.
+  // Like kubectl, sends impersonation headers but no credentials to a server without TLS.
   return access.server.protocol === "https:" ? identify(chosen, access, signIn) : access;
 }
 
-/** Throws AccessUnusable where none of the files is there, or one is wrong. */
+/** Throws AccessUnusable if none of the files exists, or one is invalid. */
 export async function readKubeconfigs(paths: readonly string[]): Promise<readonly Kubeconfig[]> {
   const found = (await Promise.all(paths.map(readConfig))).filter((config) => config !== undefined);
   if (found.length === 0) {
@@ -97,12 +97,12 @@ function accessOf({ cluster, user, namespace }: Chosen): Access {
   };
 }
 
-/** HOST:PORT alone is taken, too; whether it speaks TLS then follows from what is said about TLS. */
+/** Also accepts a bare HOST:PORT. The scheme then depends on whether TLS settings are present. */
 function parseServer(server: string, isSecure: boolean): URL {
   const isWhole = /^[a-z][a-z0-9+.-]*:\/\/[^/]/i.test(server);
   const url = isWhole ? server : `${isSecure ? "https" : "http"}://${server}`;
   if (!URL.canParse(url) || (!isWhole && new URL(url).pathname !== "/")) {
-    throw accessUnusable(`${server} is no URL`, "write the cluster's server as https://HOST:PORT");
+    throw accessUnusable(`${server} is not a URL`, "write the cluster's server as https://HOST:PORT");
   }
   return new URL(url);
 }
@@ -114,7 +114,7 @@ async function identify(chosen: Chosen, access: Access, signIn: SignIn): Promise
     tls: { ...access.tls, ...readCertificate(user) },
     headers: { ...access.headers, ...readAuthorization(user) },
   };
-  // A user with a token, password or certificate needs no sign-in program.
+  // A user with a token, password or certificate needs no credential plug-in.
   if (own.headers["authorization"] !== undefined || own.tls.cert !== undefined) {
     return own;
   }
@@ -131,7 +131,7 @@ async function identify(chosen: Chosen, access: Access, signIn: SignIn): Promise
 
 const EXEC_EXTENSION = "client.authentication.k8s.io/exec";
 
-/** What a sign-in program learns about the cluster, if it wants to know. */
+/** The cluster info for a credential plug-in that sets provideClusterInfo. */
 function describeCluster(cluster: Json, { ca }: ServerTls): Json {
   const config = readObjects(cluster, "extensions").find(({ name }) => name === EXEC_EXTENSION)?.["extension"];
   const fields = ["server", "tls-server-name", "insecure-skip-tls-verify", "proxy-url", "disable-compression"];
@@ -167,14 +167,14 @@ async function readConfig(path: string): Promise<Kubeconfig | undefined> {
   } catch (cause) {
     const [says = ""] = (cause as Error).message.split("\n");
     throw accessUnusable(
-      `${path} is no kubeconfig (${says})`,
-      "correct it until `kubectl config view` takes it",
+      `${path} is not a kubeconfig (${says})`,
+      "correct it until `kubectl config view` accepts it",
       cause,
     );
   }
 }
 
-/** Paths in a file start from its directory; so does a program with a slash in its name. */
+/** Relative paths, including a command that contains a slash, are resolved against the file's directory. */
 function parseConfig(config: unknown, directory: string): Kubeconfig {
   if (!isJson(config)) {
     throw new TypeError("it has no fields");
@@ -182,7 +182,7 @@ function parseConfig(config: unknown, directory: string): Kubeconfig {
   const list = (plural: string, singular: string): readonly Entry[] => {
     const entries = config[plural] ?? [];
     if (!Array.isArray(entries)) {
-      throw new TypeError(`${plural} is no list`);
+      throw new TypeError(`${plural} is not a list`);
     }
     return entries.filter(isJson).map((entry) => ({
       name: readText(entry, "name") ?? "",
@@ -261,7 +261,7 @@ function readCertificate(user: Json): ServerTls {
   return cert === undefined || key === undefined ? {} : { cert, key };
 }
 
-/** The file has the newer token, as long as it is there. */
+/** Prefers the token file if it exists, because its token is newer. */
 function readToken(user: Json): string | undefined {
   const [token, path] = [readText(user, "token"), readText(user, "tokenFile")];
   return path === undefined || (token !== undefined && !existsSync(path))
@@ -280,7 +280,7 @@ function readAuthorization(user: Json): Readonly<Record<string, string>> {
     : { authorization: `Basic ${Buffer.from(`${name}:${password ?? ""}`).toString("base64")}` };
 }
 
-/** Whom to act for. Without a name nothing of it counts. */
+/** Impersonation headers. They require a user name. */
 function listImpersonation(user: Json): Record<string, string | readonly string[]> {
   const listTexts = (value: unknown): readonly string[] =>
     Array.isArray(value) ? value.map(String).map(toHeader) : [];
@@ -300,10 +300,10 @@ function listImpersonation(user: Json): Record<string, string | readonly string[
   };
 }
 
-/** Node writes a letter as one byte, and the API server reads UTF-8. */
+/** Node encodes headers as Latin-1, but the API server expects UTF-8. */
 const toHeader = (value: string): string => Buffer.from(value).toString("latin1");
 
-/** The API server decodes what no header's name may have. */
+/** Percent-encodes characters that are invalid in a header name. The API server decodes them. */
 const escapeHeaderName = (key: string): string =>
   [...Buffer.from(key)]
     .map((byte) => {
@@ -312,7 +312,7 @@ const escapeHeaderName = (key: string): string =>
     })
     .join("");
 
-/** Asks the user's auth-provider. What the library remembers of it (a token and its expiry) serves the next call too. */
+/** Runs the user's auth-provider. The library caches the token and its expiry for the next call. */
 async function askLibrary({ contextName, cluster, user }: Chosen, access: Access): Promise<Access> {
   const library = await import("@kubernetes/client-node");
   const text = JSON.stringify({

@@ -1,9 +1,9 @@
 /**
- * One leader among the replicas of a process, by a Lease.
+ * Lease-based leader election.
  *
- * Contract: `lead` runs in at most one process at a time. Its signal is aborted when leadership is lost or no longer certain,
- * which is at the latest `leaseMs - renewMs` before another can begin; until it returns nothing else happens here. Whoever writes
- * after a long wait asks `isCertain` first: a process that was frozen hears of its loss only when it runs again.
+ * Contract: `lead` runs in at most one process at a time. Its signal is aborted when leadership is lost or uncertain,
+ * at least `leaseMs - renewMs` before another leader can start. The election then waits for it to return. Check
+ * `isCertain` before writing after a long wait, because a suspended process detects the loss only when it resumes.
  */
 import { type Clock, monotonicClock } from "../telemetry/clock.ts";
 import { type Log, silentLog } from "../telemetry/log.ts";
@@ -27,7 +27,7 @@ export type LeaderElectionOptions = {
   readonly namespace: string;
   /** The name of the Lease. */
   readonly name: string;
-  /** Identifies the process; no two processes ever have the same: the name and uid of the pod. */
+  /** Unique per process: the name and uid of the pod. */
   readonly identity: string;
   readonly timing?: Partial<ElectionTiming> | undefined;
   readonly log?: Log | undefined;
@@ -37,7 +37,7 @@ export type LeaderElectionOptions = {
 export type Leadership = {
   /** Aborted when the leadership ends. */
   readonly signal: AbortSignal;
-  /** Whether nobody else can lead at this moment. */
+  /** True while no other process can be the leader. */
   isCertain(): boolean;
 };
 
@@ -57,7 +57,7 @@ export class LeaderElection {
   #observation: Observation | undefined;
   /** The time by our clock, taken before the request was sent. */
   #renewedAtMs = -Infinity;
-  /** The last word in the log about why we do not lead or renew. */
+  /** The last logged reason for not leading or renewing. */
   #told = "";
 
   constructor(options: LeaderElectionOptions) {
@@ -67,7 +67,7 @@ export class LeaderElection {
     this.#log = (options.log ?? silentLog).child({ lease: options.name, identity: options.identity });
   }
 
-  /** Waits for leadership, leads once, and gives the Lease back. What `lead` throws is thrown. */
+  /** Acquires the Lease, runs `lead` once, and releases the Lease. Errors from `lead` propagate. */
   async run(lead: (leadership: Leadership) => Promise<void>, stop: AbortSignal): Promise<ElectionEnd> {
     if (!(await this.#acquire(stop))) {
       return "stopped";
@@ -179,7 +179,7 @@ export class LeaderElection {
         await cluster.replace<Lease>({ ...lease, spec: disclaim(lease.spec, encodeMicroTime(new Date())) }, options);
       }
     } catch (error) {
-      this.#log.info({ error }, "the Lease was not given back; others wait for its end");
+      this.#log.info({ error }, "failed to release the Lease; other candidates must wait until it expires");
     }
   }
 
@@ -191,7 +191,7 @@ export class LeaderElection {
   }
 }
 
-/** The call's signal is aborted in time, and with `signal`. */
+/** Aborts the call after `ms`, or when `signal` is aborted. */
 async function withDeadline<T>(ms: number, signal: AbortSignal, call: (signal: AbortSignal) => Promise<T>): Promise<T> {
   const ending = new AbortController();
   const end = (): void => {

@@ -1,9 +1,9 @@
 /**
- * Requests for the Leases of one namespace: what the quorum's Lease store needs, and no more.
+ * Minimal Lease client for the quorum's Lease store, scoped to one namespace.
  *
- * Not made through Cluster, for two reasons. The store has to know whether a request that failed may have been carried out; and
- * a connection to an API server whose host lost power must be given up within a fraction of a second, with all that idle
- * beside it, for they lead to the same host. Nothing is tried again here.
+ * It bypasses Cluster for two reasons. The store must know whether a failed request may have been executed. And a
+ * connection to an API server that lost power must be dropped within a fraction of a second, along with the idle
+ * connections to the same host. It never retries.
  */
 import { Agent, request as requestHttps, type RequestOptions } from "node:https";
 import { messageOf } from "../../lib/failure.ts";
@@ -46,7 +46,7 @@ export class LeaseClient {
     }
     const reply = await this.#exchange(request, access, timeoutMs);
     if (reply.tag === "answered" ? reply.status === 401 : !reply.maybeDone) {
-      this.#source.forget(); // Another token may do, or another authority's certificate.
+      this.#source.forget(); // The token or the CA may have been rotated.
     }
     return reply;
   }
@@ -67,7 +67,7 @@ export class LeaseClient {
       };
       const sent = requestHttps(this.#urlOf(request, access.server), { ...optionsOf(request, access, text), agent });
       const stopTimer = startLateTimer(timeoutMs, () => {
-        fail(`no answer within ${Math.round(timeoutMs)} ms`);
+        fail(`no response within ${Math.round(timeoutMs)} ms`);
         this.#giveUpConnections(agent);
       });
       sent.on("error", (error) => {
@@ -79,7 +79,7 @@ export class LeaseClient {
         response.on("data", (chunk: string) => {
           given += chunk;
           if (given.length > answerLengthMax) {
-            fail("the answer is too long");
+            fail("the response is too long");
           }
         });
         response.on("error", (error) => {
@@ -90,7 +90,7 @@ export class LeaseClient {
           resolve({ tag: "answered", status: response.statusCode ?? 0, body: parseBody(given) });
         });
       });
-      // Sent means: may have reached the server. Before TLS stands nothing can have.
+      // The request can reach the server only after the TLS handshake.
       sent.on("socket", (socket) => {
         const mark = (): void => {
           isSent = true;
@@ -127,7 +127,7 @@ export class LeaseClient {
   }
 }
 
-/** Connections are kept by host, authority and certificate: new ones are made when these change. */
+/** Connections are pooled by host, CA and certificate, so a rotation opens new ones. */
 const createAgent = (): Agent => new Agent({ keepAlive: true, maxSockets: 64 });
 
 function optionsOf(request: LeaseRequest, { tls, headers }: Access, text: string | undefined): RequestOptions {

@@ -1,4 +1,4 @@
-/** metav1.MicroTime wants exactly six digits. */
+/** metav1.MicroTime requires exactly six fractional digits. */
 export function encodeMicroTime(date: Date): string {
   return date.toISOString().replace("Z", "000Z");
 }

@@ -1,4 +1,4 @@
-/** Objects for programs, as kubectl prints them. */
+/** JSON and YAML output in kubectl's format. */
 import { stringify } from "yaml";
 
 export type ObjectForm = "json" | "yaml";

@@ -7,7 +7,7 @@ import { parseAllDocuments } from "yaml";
 import { textWith } from "../../../test/fixtures/messages.ts";
 import { PodStream } from "./pod-stream.ts";
 
-test("[exec-verbs] who may only create pods/exec, as kubectl's older way needs it, is told which verbs are missing", async () => {
+test("[exec-verbs] a user with only create on pods/exec gets an error that names the missing verbs", async () => {
   const server = createServer();
   server.on("upgrade", (_request, socket) => {
     const body = JSON.stringify({ kind: "Status", code: 403, message: 'cannot get resource "pods/exec"' });

@@ -1,8 +1,8 @@
 /**
- * A command in a container of a pod, with its standard input and output: the `exec` of the API server over a WebSocket.
+ * Pod `exec` client over a WebSocket, with standard input and output.
  *
- * Every message is a channel number and bytes (kubernetes/enhancements 4006): 0 standard input, 1 output, 2 errors, 3 the end as a
- * Status; in v5 a message of 255 ends the channel that it names.
+ * Each message is a channel number followed by data (kubernetes/enhancements 4006): 0 stdin, 1 stdout, 2 stderr, 3 the
+ * final Status. In v5, a message on 255 closes the channel that it names.
  */
 import { type Agent } from "node:http";
 import { type RawData, type WebSocket } from "ws";
@@ -21,7 +21,7 @@ const CHANNELS = { input: 0, output: 1, errors: 2, end: 3, close: 255 } as const
 /** v5 can end the standard input; v4 is what servers before 1.30 speak. */
 const PROTOCOLS = ["v5.channel.k8s.io", "v4.channel.k8s.io"];
 const ERRORS_LENGTH_MAX = 4_096;
-/** No more than this is given to the connection before it has taken it. */
+/** The maximum size of one write. Each write waits for the previous one to be flushed. */
 const MESSAGE_BYTES = 256 * 1024;
 
 export class PodStream {
@@ -30,7 +30,7 @@ export class PodStream {
   #errors = "";
   #failure: KubeFailure | undefined;
   #onOutput: (part: Buffer) => void = () => undefined;
-  /** Resolves when the command has ended in order; rejects when it failed or the connection broke. */
+  /** Resolves when the command has succeeded; rejects when it failed or the connection broke. */
   readonly ended: Promise<void>;
 
   private constructor(socket: WebSocket, server: string) {
@@ -85,12 +85,12 @@ export class PodStream {
     return stream;
   }
 
-  /** Takes the output of the command. Output before this call is lost. */
+  /** Sets the stdout listener. Earlier output is lost. */
   onOutput(take: (part: Buffer) => void): void {
     this.#onOutput = take;
   }
 
-  /** Resolves when the connection has taken it. */
+  /** Resolves when the data is flushed to the connection. */
   async write(content: Uint8Array): Promise<void> {
     for (let at = 0; at < content.length; at += MESSAGE_BYTES) {
       await this.#send(CHANNELS.input, content.subarray(at, at + MESSAGE_BYTES));
@@ -109,7 +109,7 @@ export class PodStream {
     });
   }
 
-  /** Ends the standard input and waits for the command; where the server cannot say so, the connection ends. */
+  /** Closes stdin and waits for the command. With v4, which cannot close stdin, closes the connection. */
   async end(): Promise<void> {
     if (this.#socket.protocol === PROTOCOLS[0]) {
       await this.#send(CHANNELS.close, Uint8Array.of(CHANNELS.input));
@@ -128,7 +128,7 @@ export class PodStream {
     const bytes = data as Buffer;
     const content = bytes.subarray(1);
     const channel = bytes[0];
-    // The end of a channel says nothing: the Status tells all.
+    // Channel close messages are ignored, because the Status has the result.
     if (channel === CHANNELS.output) {
       this.#onOutput(content);
     } else if (channel === CHANNELS.errors) {
@@ -148,17 +148,17 @@ export class PodStream {
   }
 
   #brokenOff(code: number): KubeFailure {
-    const says = `the connection to the pod broke off (${code})`;
+    const says = `the connection to the pod was lost (${code})`;
     return new KubeFailure({ code: "Unreachable", reason: says }, `${says}; check that the pod and the API server run`);
   }
 }
 
-/** Roles that were made for kubectl's older way often have only `create`, and a WebSocket begins with a GET. */
+/** Roles written for kubectl's older SPDY transport often have only `create`, but a WebSocket starts with a GET. */
 function explainRefusal(error: unknown, request: string): unknown {
   return hasKubeCode(error, "Forbidden")
     ? new KubeFailure(
         error.detail,
-        `${request}: ${saysOf(error)}; it takes the verbs get and create on pods/exec (the ClusterRole twinrun-transfer has ` +
+        `${request}: ${saysOf(error)}; this requires the verbs get and create on pods/exec (the ClusterRole twinrun-transfer has ` +
           "all that import and export need)",
         { cause: error },
       )

@@ -27,7 +27,7 @@ describe("the queue", () => {
     expect(queue.take(3)).toBeUndefined();
   });
 
-  test("waits longer after each failure, forgets that with success, and a change need not wait", () => {
+  test("backs off after each failure, resets on success, and skips the backoff for a change", () => {
     const queue = new QueueState(backoff);
     queue.add("a", 0);
     const delays = [];
@@ -46,7 +46,7 @@ describe("the queue", () => {
     expect(queue.failingCount).toBe(0);
   });
 
-  test("looks again when a run asked for it, unless a later run did not", () => {
+  test("requeues on request, unless a later run did not request it", () => {
     const queue = new QueueState(backoff);
     queue.add("a", 0);
     queue.take(0);
@@ -69,7 +69,7 @@ describe("the queue", () => {
     expect(queue.take(1_000)).toBeUndefined();
   });
 
-  test("never gives a key to two, and whatever was added is worked on after that", () => {
+  test("never gives a key to two workers, and processes every added key", () => {
     const move = fc.oneof(
       fc.record({ tag: fc.constant("add" as const), key: fc.constantFrom("a", "b", "c"), afterMs: fc.nat(50) }),
       fc.record({ tag: fc.constant("take" as const) }),

@@ -1,9 +1,8 @@
 /**
- * Which key is worked on next, and when. Pure: time comes in.
+ * Work queue scheduling. Pure: the caller passes the time.
  *
- * Invariants: a key is worked on by one at a time; what was added during the work is worked on once more after it; however often
- * a key was added, it waits once, with the earliest of its times. Every run starts from nothing: a look "again in 30 s" that an
- * earlier run asked for is forgotten when another run comes first and does not ask.
+ * Invariants: a key has at most one worker. A key added during its run is processed once more afterwards. A key is
+ * queued only once, with its earliest due time. Every run cancels the pending requeue of an earlier run.
  */
 export type Backoff = { readonly minMs: number; readonly maxMs: number };
 
@@ -26,12 +25,12 @@ export class QueueState {
     return this.#active.size;
   }
 
-  /** How many keys are ready or wait for their time. */
+  /** The number of ready and delayed keys. */
   get waitingCount(): number {
     return this.#ready.size + this.#dueAtMs.size;
   }
 
-  /** How many keys failed and have not succeeded since. */
+  /** The number of keys that failed and have not succeeded since. */
   get failingCount(): number {
     return this.#failures.size;
   }
@@ -74,7 +73,7 @@ export class QueueState {
     if (outcome.tag === "done") {
       this.#failures.delete(key);
       if (outcome.againAfterMs !== undefined) {
-        // No time at all would never let another key have its turn.
+        // A zero delay would starve other keys.
         this.add(key, nowMs, Math.max(1, outcome.againAfterMs));
       }
       return 0;
@@ -86,7 +85,7 @@ export class QueueState {
     return delayMs;
   }
 
-  /** When {@link take} may have more to give without anything being added or finished. */
+  /** The time at which the next delayed key is due. */
   nextDueAtMs(): number | undefined {
     let next: number | undefined;
     for (const dueAtMs of this.#dueAtMs.values()) {

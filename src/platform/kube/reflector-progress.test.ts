@@ -19,15 +19,15 @@ describe("a reflector", () => {
     expect(run(listed)).toMatchObject({ step: { tag: "watch", resourceVersion: "5" }, delayMs: 0, listedCount: 1 });
   });
 
-  test("watches on at once from the last version when the server has ended a watch", () => {
+  test("resumes immediately from the last version when the server closes a watch", () => {
     expect(run(listed, ended)).toMatchObject({ step: { tag: "watch", resourceVersion: "9" }, delayMs: 0 });
   });
 
-  test("does not hurry when watches end before anything was heard", () => {
+  test("backs off when watches end without an event", () => {
     expect(run(listed, { ...ended, isFruitful: false })).toMatchObject({ step: { tag: "watch" }, delayMs: 100 });
   });
 
-  test("waits twice as long each time, up to a limit, and begins anew with success", () => {
+  test("doubles its delay up to a limit, and resets it on success", () => {
     const delays = [1, 2, 3, 4, 5, 6].map((count) => run(...Array<ReflectorEvent>(count).fill(listFailed)).delayMs);
     expect(delays).toEqual([100, 200, 400, 800, 1_000, 1_000]);
     expect(run(listFailed, listFailed, listed)).toMatchObject({ delayMs: 0, failedCount: 0 });
@@ -37,14 +37,14 @@ describe("a reflector", () => {
     });
   });
 
-  test("lists anew when the version is gone or the server has trouble with it, not because the server is away", () => {
+  test("relists when the version has expired or causes server errors, but not after an outage", () => {
     expect(run(listed, closed, closed, closed, closed)).toMatchObject({ step: { tag: "watch", resourceVersion: "5" } });
     expect(run(listed, expired)).toMatchObject({ step: { tag: "list" }, delayMs: 100 });
     expect(run(listed, troubled, closed, troubled)).toMatchObject({ step: { tag: "watch" } });
     expect(run(listed, troubled, closed, troubled, troubled)).toMatchObject({ step: { tag: "list" } });
   });
 
-  test("takes a list in one piece after its pages went away, and only then", () => {
+  test("lists without pagination only after a paginated list has expired", () => {
     expect(run({ ...listFailed, isExpired: true })).toMatchObject({ step: { tag: "list" }, hasExpired: true });
     expect(run({ ...listFailed, isExpired: true }, listFailed)).toMatchObject({ hasExpired: false });
   });

@@ -1,19 +1,19 @@
 /**
- * What a reflector does next: list, or watch from a version, and after which pause. Pure.
+ * Reflector state machine: chooses the next list or watch, and the delay before it. Pure.
  *
- *   list --listed--> watch --ended, passing failure--> watch from the last version
+ *   list --listed--> watch --ended, transient failure--> watch from the last version
  *    ^                 |
- *    +-- 410, or a failure that is not of the moment, or the third trouble in a row inside the server
+ *    +-- 410, a permanent failure, or the third consecutive server error
  */
 export type ReflectorStep = { readonly tag: "list" } | { readonly tag: "watch"; readonly resourceVersion: string };
 
 export type Progress = {
   readonly step: ReflectorStep;
-  /** How long to wait before the step. */
+  /** The delay before the step. */
   readonly delayMs: number;
-  /** How many steps in a row brought nothing. */
+  /** Consecutive steps without progress. */
   readonly failedCount: number;
-  /** Troubles of the server in a row that may have to do with the version. */
+  /** Consecutive server errors that the resource version may have caused. */
   readonly doubtCount: number;
   readonly listedCount: number;
   /** The last list took so long that its later pages were gone. */
@@ -23,7 +23,7 @@ export type Progress = {
 type WatchResult = {
   /** The version of the last event. */
   readonly resourceVersion: string;
-  /** Something was heard, or it lasted. */
+  /** The watch received an event, or stayed open for a while. */
   readonly isFruitful: boolean;
 };
 
@@ -34,7 +34,7 @@ export type ReflectorEvent =
   | ({ readonly tag: "watchEnded" } & WatchResult)
   | ({ readonly tag: "watchFailed"; readonly error: unknown; readonly doubt: VersionDoubt } & WatchResult);
 
-/** Whether the server will go on from the version: a server that is away says nothing about it, one that refuses it does. */
+/** The likelihood that the resource version is unusable. An outage is no evidence of that, but a rejection is. */
 export type VersionDoubt = "none" | "some" | "certainty";
 
 export type BackoffTiming = { readonly backoffMinMs: number; readonly backoffMaxMs: number };

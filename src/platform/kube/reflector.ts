@@ -1,12 +1,13 @@
 /**
- * A copy of one kind's objects that follows the API server, and word of every change in it.
+ * Reflector: a watch-based cache of one kind's objects, with change notifications.
  *
- * Contract: once {@link Reflector.synced} has resolved, the copy is what the server had at some moment, and moves only forward.
- * After an outage it goes on from the last version it saw; where the server cannot (410), it lists anew and tells the
- * differences, deletions too. Listeners hear the key and look themselves; one that throws is logged and heard again at the next
- * change. While the server is away the copy stays as it is: `silentSinceMs` says for how long.
+ * Contract: once {@link Reflector.synced} has resolved, the cache is a past state of the server and only moves forward.
+ * After an outage it resumes from the last version. If that has expired (410), it relists and reports the differences,
+ * including deletions. A listener that throws is logged and stays registered. During an outage the cache is stale; see
+ * `silentForMs`.
  *
- * Why not the library's informer: it stops at any error but a closed connection, sets no bookmarks and keeps whole objects.
+ * The library's informer is unsuitable: it stops at any error but a closed connection, uses no bookmarks and caches
+ * full objects.
  */
 import { Random } from "../../lib/random.ts";
 import { type Log, silentLog } from "../telemetry/log.ts";
@@ -22,14 +23,16 @@ import {
   type VersionDoubt,
 } from "./reflector-progress.ts";
 
-/** What a reflector needs of {@link Cluster}. */
+/** The part of {@link Cluster} that a reflector uses. */
 export type Watchable = Pick<Cluster, "listPages" | "watch">;
 
 export type ReflectorOptions<T extends KubeObject, Kept> = {
   readonly cluster: Watchable;
   readonly kind: ResourceKind;
   readonly scope?: ListScope | undefined;
-  /** Chooses what to remember of an object; by default all but `managedFields`. Keep little, because there may be thousands. */
+  /**
+   * Selects the fields to cache; by default all but `managedFields`. Select few, because there may be thousands of objects.
+   */
   readonly keep?: ((object: T) => Kept) | undefined;
   /** For each index the values under which {@link Reflector.listBy} finds an object. */
   readonly indexes?: Readonly<Record<string, (kept: Kept) => readonly string[]>> | undefined;
@@ -38,9 +41,9 @@ export type ReflectorOptions<T extends KubeObject, Kept> = {
 };
 
 export type ReflectorTiming = {
-  /** A watch is asked for again after one to two times this, so that not all watches end together. */
+  /** A watch is restarted after one to two times this, so that not all watches end together. */
   readonly watchSeconds: number;
-  /** How long the server may take to begin its answer. */
+  /** Timeout for the response headers. */
   readonly answerMs: number;
   /** A watch that is silent for this long is dead. The server sends a bookmark every minute. */
   readonly silenceMs: number;
@@ -49,7 +52,7 @@ export type ReflectorTiming = {
   readonly backoffMaxMs: number;
 };
 
-/** An object that was made anew under its old name is one change, with another uid in `after`. */
+/** An object that was recreated under its old name is one change, with another uid in `after`. */
 export type Change<Kept> = {
   readonly key: string;
   readonly before: Kept | undefined;
@@ -97,14 +100,14 @@ export class Reflector<T extends KubeObject, Kept = T> {
     this.#running ??= this.#run();
   }
 
-  /** Resolves when nothing is under way any more; the copy stays readable. */
+  /** Resolves when no request is in flight. The cache stays readable. */
   async stop(): Promise<void> {
     this.#stopping.abort();
     this.#tellSynced();
     await this.#running;
   }
 
-  /** Resolves after the first whole list, or when stopped before. */
+  /** Resolves after the first complete list, or when stopped before. */
   synced(): Promise<void> {
     return this.#synced;
   }
@@ -113,12 +116,12 @@ export class Reflector<T extends KubeObject, Kept = T> {
     return this.#progress.listedCount > 0;
   }
 
-  /** How many whole lists were read so far: one, unless something went wrong. */
+  /** The number of completed lists: one, unless an error forced a relist. */
   get listedCount(): number {
     return this.#progress.listedCount;
   }
 
-  /** For how long the server has sent nothing. Up to a minute is usual. */
+  /** The time since the server last sent data. Up to a minute is normal. */
   get silentForMs(): number {
     return performance.now() - this.#heardAtMs;
   }
@@ -152,7 +155,7 @@ export class Reflector<T extends KubeObject, Kept = T> {
     return found;
   }
 
-  /** Called after the copy has changed, for every object of the first list too. Returns the way to end it. */
+  /** Calls the listener after each cache change, including the initial list. Returns a function that unsubscribes. */
   onChange(listener: (change: Change<Kept>) => void): () => void {
     this.#listeners.add(listener);
     return () => {
@@ -180,7 +183,7 @@ export class Reflector<T extends KubeObject, Kept = T> {
     const found = new Map<string, Entry<Kept>>();
     try {
       const options = { signal: this.#stopping.signal };
-      // A list that outlived its pages is tried again in one piece.
+      // An expired list is retried without pagination.
       const paging = this.#progress.hasExpired ? { pageSize: 0 } : {};
       const resourceVersion = await cluster.listPages<T>(
         { kind, ...scope, ...paging },
@@ -291,18 +294,17 @@ export class Reflector<T extends KubeObject, Kept = T> {
     }
   }
 
-  /** The first failure of a row is worth a line, and that it is over. */
+  /** Logs the first of consecutive failures, and the recovery. */
   #tell(before: Progress, event: ReflectorEvent): void {
     const { plural } = this.#options.kind;
     const { failedCount, delayMs } = this.#progress;
     if (event.tag === "failed" || event.tag === "watchFailed") {
-      // It is usual that a server forgets versions, for example after a restart, and that it is silent about a kind that does not
-      // change.
+      // Expired versions (after a server restart, for example) and idle watches of an unchanging kind are normal.
       const isUsual = hasKubeCode(event.error, "Expired") || isSilence(event);
       const level = failedCount === 1 && !isUsual ? "warn" : "debug";
-      this.#log[level]({ error: event.error, plural, failedCount, delayMs }, "the API server is not followed");
+      this.#log[level]({ error: event.error, plural, failedCount, delayMs }, "failed to list or watch");
     } else if (before.failedCount > 0 && failedCount === 0) {
-      this.#log.info({ plural, failedCount: before.failedCount }, "the API server is followed again");
+      this.#log.info({ plural, failedCount: before.failedCount }, "list and watch recovered");
     }
   }
 
@@ -323,7 +325,7 @@ function removeFrom(index: Map<string, Set<string>>, value: string, key: string)
   }
 }
 
-/** What the failure of a watch says about the version it was to go on from. */
+/** Classifies a watch error by whether the resource version may have caused it. */
 export function doubtOf(error: unknown): VersionDoubt {
   if (hasKubeCode(error, "Unreachable", "TimedOut", "Untrusted", "TooManyRequests", "Unauthorized")) {
     return "none";

@@ -5,7 +5,7 @@ const UNFIT_FOR_YAML = /[\u007f-\u009f\u2028\u2029\ufeff\ufffe\uffff]/g;
 
 const escape = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
 
-/** JSON that is YAML too. Half of a surrogate pair, which a text that was cut can end with, becomes U+FFFD. */
+/** JSON that is also valid YAML. A lone surrogate, as left by truncation, becomes U+FFFD. */
 export function encodeRequestBody(body: object): string {
   const json = JSON.stringify(body, (_key, value: unknown) =>
     typeof value === "string" ? value.toWellFormed() : value,

@@ -3,7 +3,7 @@ import { type SecureContext } from "node:tls";
 import type { SharedSessions } from "./shared-sessions.ts";
 
 export type ServerTls = {
-  /** Made of `ca` beforehand, by a process with many connections: each would otherwise have a context of its own. */
+  /** Prebuilt from `ca`, so that many connections share one context. */
   readonly secureContext?: SecureContext;
   readonly ca?: string | Buffer;
   readonly cert?: string | Buffer;
@@ -13,7 +13,7 @@ export type ServerTls = {
 };
 
 export type Access = {
-  /** May have a path, which then stands before every other. */
+  /** May include a path prefix. */
   readonly server: URL;
   readonly tls: ServerTls;
   readonly headers: Readonly<Record<string, string | readonly string[]>>;
@@ -25,6 +25,6 @@ export type Access = {
   readonly proxyUrl?: string | undefined;
 };
 
-/** A path of the API, behind the one that the server's address may have. */
+/** Appends an API path to the server's path prefix. */
 export const resolvePath = (server: URL, path: string): URL =>
   new URL(server.pathname.replace(/\/$/, "") + path, server);

@@ -39,7 +39,7 @@ afterAll(() => {
   rmSync(directory, { recursive: true });
 });
 
-/** Says the version of HTTP, the token and the client's port. Only the path / and a refusal end. */
+/** Responds with the HTTP version, the token and the client's port. Only responses to / and refusals end. */
 function answer({ httpVersion, headers, socket, url }: Http2ServerRequest, response: Http2ServerResponse): void {
   response.writeHead(url === "/refused" ? 403 : 200);
   response.write(`${httpVersion} ${headers.authorization} ${socket.remotePort}\n`);
@@ -84,7 +84,7 @@ async function watch(
   return { words: (await first.promise).split(" "), ended };
 }
 
-test("users share a connection, each with the own token, and one who leaves ends only the own watch", async () => {
+test("users share a connection with separate tokens, and closing one client ends only its watch", async () => {
   const connectAs = share(await serveBoth());
   const [ann, bob] = [connectAs("ann"), connectAs("bob")];
   await awaitSession(ann);
@@ -101,14 +101,14 @@ test("users share a connection, each with the own token, and one who leaves ends
   await expect(get(bob, "/refused")).rejects.toMatchObject({ detail: { code: "Forbidden" } });
 });
 
-test("more watches than a session takes all begin", async () => {
+test("watches beyond a session's stream limit all start", async () => {
   const ann = share(await serveBoth())("ann");
   await awaitSession(ann);
   const watches = await Promise.all(Array.from({ length: 70 }, () => watch(ann)));
   expect(watches.filter(({ words }) => words[0] === "2.0").length).toBeGreaterThanOrEqual(29);
 });
 
-test("a server without HTTP/2 is asked by HTTP/1.1", async () => {
+test("falls back to HTTP/1.1", async () => {
   const ann = share(await listen(createHttpsServer(own, answer as never)))("ann");
   for (let left = 5; left > 0; left -= 1) {
     expect(await get(ann)).toMatch(/^1.1 ann/);
@@ -116,7 +116,7 @@ test("a server without HTTP/2 is asked by HTTP/1.1", async () => {
   }
 });
 
-test("an answer that is cut off is a failure", async () => {
+test("a truncated response is an error", async () => {
   const ann = share(await serveBoth())("ann");
   await awaitSession(ann);
   const { ended } = await watch(ann);
@@ -146,7 +146,7 @@ test(
   timeoutMs,
 );
 
-test("a DELETE keeps its body, and a POST that the server has turned away is sent again", async () => {
+test("a DELETE keeps its body, and a POST that the server has refused is sent again", async () => {
   const seen: string[] = [];
   const server = createSecureServer({ ...own, allowHTTP1: true }, (request, response) => {
     if (request.method === "GET") {

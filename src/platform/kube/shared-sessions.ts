@@ -9,15 +9,15 @@ import { isIP } from "node:net";
 import { connect as connectTls, type SecureContext, type TLSSocket } from "node:tls";
 import { startLateTimer } from "../telemetry/late-timer.ts";
 
-/** What an API server allows by default; one that allows fewer says so. */
+/** The API server's default limit. A server may advertise a lower one. */
 const STREAMS_MAX = 100;
-/** The default of 64 KiB for all streams together would let a distant server send little. */
+/** The default of 64 KiB for all streams would limit throughput at high latency. */
 const WINDOW_BYTES = 1024 * 1024;
 
 export type SessionTimes = {
   /** The pause between two pings. A session that has no streams at two pings in a row is closed. */
   readonly pingMs: number;
-  /** How long a server may take to answer a ping or to begin a session, and the pause after a session that did not begin. */
+  /** Timeout for a ping or a connection attempt, and the delay after a failed attempt. */
   readonly patienceMs: number;
 };
 
@@ -36,7 +36,7 @@ export class SharedSessions {
     this.#times = times;
   }
 
-  /** Begins a request. Returns undefined if no session has room for it. */
+  /** Starts a request. Returns undefined if no session has a free stream. */
   request(headers: OutgoingHttpHeaders, body: string | undefined): ClientHttp2Stream | undefined {
     const roomy = [...this.#ready].filter((session) => countRoom(session) > 0);
     if (roomy.reduce((sum, session) => sum + countRoom(session), 0) < STREAMS_MAX / 4) {
@@ -61,7 +61,7 @@ export class SharedSessions {
     }
     this.#mayConnect = false;
     const http2: ClientHttp2Session = connect(this.#server.origin, {
-      // After a GOAWAY Node takes a reset for a good end, and would pass off the answers that it cuts off as whole.
+      // After a GOAWAY, Node treats a reset as a clean close and would report truncated responses as complete.
       createConnection: () =>
         this.#openSocket().on("error", (error: Error) => {
           http2.destroy(error);
@@ -92,11 +92,11 @@ export class SharedSessions {
       secureContext: this.#secureContext,
       ALPNProtocols: ["h2"],
     });
-    // A session that the server has asked to end takes no ping, and its watches go on: then TCP has to notice a dead server.
+    // After a GOAWAY a session cannot be pinged but its watches continue, so TCP must detect a dead server.
     return socket.setKeepAlive(true, this.#times.patienceMs);
   }
 
-  /** Pings, because TCP takes a quarter of an hour to give up a request to a server that has lost its power. */
+  /** Starts pinging, because TCP takes 15 minutes to time out on a server that has lost power. */
   #keep(session: Session): void {
     const { http2 } = session;
     let wasIdle = false;
@@ -117,13 +117,13 @@ export class SharedSessions {
     });
   }
 
-  /** Returns the way to stop waiting for the answer; undefined for a session that ends, which takes no ping. */
+  /** Returns a function that cancels the timeout; undefined for a closing session, which cannot be pinged. */
   #ping(http2: ClientHttp2Session, onAnswer: () => void): (() => void) | undefined {
     if (http2.closed || http2.destroyed) {
       return undefined;
     }
     const stop = startLateTimer(this.#times.patienceMs, () => {
-      http2.destroy(new Error("it does not answer a ping"));
+      http2.destroy(new Error("ping timed out"));
     });
     http2.ping(() => {
       stop();
@@ -133,7 +133,7 @@ export class SharedSessions {
   }
 }
 
-/** How many more streams a session takes. One that the server has asked to end keeps those that it has. */
+/** A closing session keeps its streams but accepts no new ones. */
 const countRoom = ({ http2, streamsCount }: Session): number =>
   http2.closed || http2.destroyed
     ? 0

@@ -1,12 +1,12 @@
-/** What a process needs that joins one WebSocket to another. */
+/** WebSocket relay helpers. */
 import { type RawData, type WebSocket } from "ws";
 
-/** So much may wait for a slow receiver before the sender is slowed down. */
+/** The buffered amount at which the sender is paused. */
 const WAITING_BYTES_MAX = 1024 * 1024;
-/** A WebSocket takes no longer reason for its end. */
+/** The protocol's limit for a close reason. */
 const REASON_BYTES_MAX = 123;
 
-/** Bytes go on as a message of their own. A receiver that is slow slows down the sender. */
+/** Forwards one message, with backpressure. */
 export function relayMessage(data: RawData, from: WebSocket, to: WebSocket, binary = true): void {
   if (to.readyState !== to.OPEN) {
     return;

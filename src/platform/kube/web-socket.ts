@@ -1,4 +1,4 @@
-/** WebSockets to the API server, which begins one where a request asks for a stream in both directions. */
+/** WebSocket client for the API server's streaming subresources. */
 import { type Agent } from "node:http";
 import { WebSocket } from "ws";
 import { aborted, type KubeFailure, parseConnectionFailure, parseRefusal, timedOut } from "./kube-failure.ts";
@@ -15,7 +15,7 @@ export type WebSocketRequest = {
 export type WebSocketOptions = { readonly signal?: AbortSignal | undefined; readonly timeoutMs: number };
 
 const REFUSAL_LENGTH_MAX = 4_096;
-/** More than any server of streams puts into one message. */
+/** Larger than any message that a streaming server sends. */
 const MESSAGE_BYTES_MAX = 16 * 1024 * 1024;
 
 /**

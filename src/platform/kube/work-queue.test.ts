@@ -45,7 +45,7 @@ describe("the work queue", () => {
     expect(activeMax).toBe(3);
   });
 
-  test("tries again what failed, and looks again when asked to", async () => {
+  test("retries failures, and requeues on request", async () => {
     let runs = 0;
     const finished: boolean[] = [];
     const queue = open({
@@ -65,7 +65,7 @@ describe("the work queue", () => {
     expect(finished).toEqual([true, true, false, false, false, false]);
   });
 
-  test("a far time is waited for although other keys come and go", async () => {
+  test("a long delay is honored while other keys are processed", async () => {
     const worked: string[] = [];
     const queue = open({
       work: async (key) => {
@@ -80,7 +80,7 @@ describe("the work queue", () => {
     expect(worked).toEqual(["now", "late"]);
   });
 
-  test("stop tells the runs, waits for them and begins no other", async () => {
+  test("stop aborts the runs, waits for them and starts no more", async () => {
     let isEnded = false;
     const queue = open({
       workerCount: 1,

@@ -1,15 +1,15 @@
 /**
- * Keys of objects that need a look, and the few workers that look.
+ * Work queue of object keys, with a pool of workers.
  *
- * Contract of {@link QueueState}; a run that throws is tried again, each time after twice as long. Stopping aborts the runs'
- * signal and waits for them.
+ * See {@link QueueState} for the invariants. A run that throws is retried with exponential backoff. Stopping aborts the
+ * runs' signal and waits for them.
  */
 import { type Clock, monotonicClock } from "../telemetry/clock.ts";
 import { type Log, silentLog } from "../telemetry/log.ts";
 import { type Backoff, QueueState, type WorkOutcome } from "./queue-state.ts";
 
 export type WorkQueueOptions = {
-  /** Does one pass over the object. Returns after how many ms to do the next one even if nothing changes. */
+  /** Reconciles one object. Returns the requeue delay in ms, if any. */
   readonly work: (key: string, signal: AbortSignal) => Promise<number | undefined>;
   readonly workerCount?: number | undefined;
   readonly backoff?: Backoff | undefined;
@@ -124,7 +124,7 @@ export class WorkQueue {
     const delayMs = this.#state.finish(key, outcome, nowMs);
     const isFailed = outcome.tag === "failed";
     if (isFailed && !this.#stopping.signal.aborted) {
-      this.#log.warn({ key, error: failure, delayMs }, "work on an object failed and is tried again");
+      this.#log.warn({ key, error: failure, delayMs }, "reconcile failed; retrying");
     }
     this.#options.onFinished?.({ key, durationMs: nowMs - startedAtMs, isFailed });
   }

@@ -8,7 +8,7 @@ const OLD_BOOLEAN: ScalarTag = {
   resolve: (word) => /^(y|on)/i.test(word),
 };
 
-/** The content of each document. The parser is loaded only now. Throws an Error of one line that says where the text is wrong. */
+/** Parses every document, loading the parser lazily. Throws a one-line error with the position. */
 export async function parseYamlDocuments(text: string): Promise<readonly unknown[]> {
   const { parseAllDocuments } = await import("yaml");
   const documents = parseAllDocuments(text, { customTags: [OLD_BOOLEAN], merge: true, uniqueKeys: false });
