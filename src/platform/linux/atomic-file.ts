@@ -8,7 +8,7 @@ type ReplaceOptions = {
   readonly mode?: number;
   /** Syncs the content before the rename. The rename itself is durable only after {@link syncPath} on the directory. */
   readonly flush?: boolean;
-  /** Of the temporary file. Concurrent writers need different suffixes. */
+  /** The suffix of the temporary file. Concurrent writers need different suffixes. */
   readonly suffix?: string;
 };
 

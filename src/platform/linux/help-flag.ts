@@ -1,4 +1,4 @@
-/** `--help`, as every program answers it. */
+/** The `--help` flag of all programs. */
 import { writeSync } from "node:fs";
 
 /** Prints the usage and exits with status 0 for `--help` or `-h` anywhere, or `help` as the first argument. */

@@ -1,15 +1,15 @@
 /**
- * A courier or a migrator: a child process that speaks with us over Node's IPC channel. It has a session of its own and carries
- * MARKER=<run directory>, as engines do theirs, and for the same reasons.
+ * Helper process (courier or migrator), connected through Node's IPC channel. Like an engine, it has its own session
+ * and MARKER=<run directory> in its environment.
  */
 import { forkDetached, IpcChild } from "./ipc-child.ts";
 
-/** What is read and sent lies outside of V8's heap, and is a few MiB whatever the size of logs and disks. */
+/** I/O buffers are outside V8's heap, and take a few MiB regardless of the size of logs and disks. */
 const NODE_FLAGS = ["--max-semi-space-size=2", "--expose-gc", "--max-old-space-size=96", "--v8-pool-size=1"];
 
 export class HelperProcess<To extends object, From> extends IpcChild<To> {
   onMessage: (message: From) => void = () => undefined;
-  /** Is called once, with how long the process lived and what it ended with. */
+  /** Called once, with the process's uptime and exit reason. */
   onEnded: (livedMs: number, says: string) => void = () => undefined;
 
   /** `program.path` names the helper's module in src/main, and `marker` the variable by which the next agent finds the process. */
@@ -17,7 +17,7 @@ export class HelperProcess<To extends object, From> extends IpcChild<To> {
     const child = forkDetached(program.path, NODE_FLAGS, { ...programEnvironment(program), [marker]: runDirectory });
     super(child);
     child.on("message", (message) => {
-      // The helper is of the same build as we are: its messages are what the type says.
+      // The helper is from the same build, so its messages need no validation.
       this.onMessage(message as From);
     });
     child.on("error", (error) => {
@@ -43,7 +43,7 @@ export const programEnvironment = ({ cacheDirectory, logLevel }: EngineProgram):
 export type EngineProgram = {
   /** The module to run: main/engine.ts. */
   readonly path: string;
-  /** Where Node keeps compiled code between runs; see {@link openEngineCache}. */
+  /** Node's compile cache; see {@link openEngineCache}. */
   readonly cacheDirectory: string;
   readonly logLevel: string;
 };

@@ -1,4 +1,4 @@
-/** What of a process is left, and who holds something still. */
+/** Process liveness and open descriptors. */
 import { expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
 import { readFileSync } from "node:fs";

@@ -1,12 +1,10 @@
 /**
- * Processes of this host, told apart for sure.
+ * Process inspection and signalling, safe against PID reuse.
  *
- * A process id alone is not an identity: it is given out again. Together with the start time (field 22 of /proc/PID/stat,
- * in clock ticks since boot) and the boot's id it is one. Nothing here signals a process whose identity was not read
- * again immediately before.
+ * A process is identified by its PID, its start time (field 22 of /proc/PID/stat, in clock ticks since boot) and the
+ * boot id. The identity is checked again immediately before each signal.
  *
- * Strays (processes whose record was never written because the agent died in between) are found by an entry of their
- * environment, which the kernel keeps readable in /proc/PID/environ from exec on.
+ * Orphans, which the agent did not record before it died, are found by a marker in /proc/PID/environ, readable from exec on.
  */
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -15,7 +13,7 @@ import { monotonicMs } from "../telemetry/clock.ts";
 
 export type ProcessIdentity = {
   readonly pid: number;
-  /** Decimal text, for it may pass 2^53. */
+  /** Decimal text, because it may exceed 2^53. */
   readonly startTime: string;
 };
 
@@ -24,7 +22,7 @@ export function readBootId(): string {
   return readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim();
 }
 
-/** Undefined when there is no such process, or only its remains (a zombie runs nothing and holds nothing). */
+/** Undefined if the process does not exist or is a zombie, which holds no resources. */
 export function readIdentity(pid: number): ProcessIdentity | undefined {
   const fields = readStat(pid);
   const [state, startTime] = [fields?.[0], fields?.[19]];
@@ -46,7 +44,7 @@ function hasMoreThreads(pid: number): boolean {
   }
 }
 
-/** The session a process belongs to: the id of the process that began it. */
+/** The session id, which is the PID of the session leader. */
 export function readSession(pid: number): number | undefined {
   const session = readStat(pid)?.[3];
   return session === undefined ? undefined : Number(session);
@@ -55,7 +53,7 @@ export function readSession(pid: number): number | undefined {
 export type ProcessUsage = { readonly residentBytes: number; readonly cpuSeconds: number };
 
 const PAGE_BYTES = 4096;
-/** What the kernel counts CPU time in towards user space, on every architecture we run on. */
+/** USER_HZ on every supported architecture. */
 const TICKS_PER_SECOND = 100;
 
 export function readUsage(pid: number): ProcessUsage | undefined {
@@ -84,7 +82,7 @@ export function isAlive({ pid, startTime }: ProcessIdentity): boolean {
 
 export type MarkedProcess = { readonly identity: ProcessIdentity; readonly environment: readonly string[] };
 
-/** Every process id there is. */
+/** All PIDs. */
 export function listProcesses(): readonly number[] {
   return readdirSync("/proc")
     .filter((name) => /^\d+$/.test(name))
@@ -108,7 +106,7 @@ export function listEnvironments(matches: (environment: readonly string[]) => bo
   });
 }
 
-/** The user and group that count when it opens files. */
+/** The file system UID and GID of a process. */
 export function readUser(pid: number): { readonly uid: number; readonly gid: number } | undefined {
   const status = readProcText(`/proc/${pid}/status`) ?? "";
   const [uid, gid] = ["Uid", "Gid"].map(
@@ -122,8 +120,8 @@ const LOOK_MS_MAX = 50;
 const COMPLAIN_AFTER_MS = 3_000;
 
 /**
- * Kills with SIGKILL and returns when the process is gone. It waits for as long as it takes: a process stuck in the kernel
- * may still write to a disk, so nobody may be told that it is gone.
+ * Sends SIGKILL and waits for the process to exit. There is no timeout, because a process that is stuck in the kernel
+ * may still write to a disk.
  */
 export async function killProcess(identity: ProcessIdentity, log: Log): Promise<void> {
   const since = monotonicMs();
@@ -133,12 +131,12 @@ export async function killProcess(identity: ProcessIdentity, log: Log): Promise<
     await sleep(lookMs);
     if (monotonicMs() >= complainAtMs) {
       complainAtMs = Infinity;
-      log.error({ pid: identity.pid }, "process does not die of SIGKILL; it hangs in the kernel, look at its storage");
+      log.error({ pid: identity.pid }, "process survives SIGKILL and is stuck in the kernel; check its storage");
     }
   }
 }
 
-/** Kills every process that has one of `markers` in its environment, with this run directory or a folder in it as its value. */
+/** Kills every process that has one of `markers` in its environment, with this run directory or a subdirectory as its value. */
 export async function killMarked(
   markers: readonly string[],
   runDirectory: string,
@@ -168,7 +166,7 @@ function sendKill({ pid }: ProcessIdentity): void {
   }
 }
 
-/** Undefined when the process went away, or does not let itself be read. */
+/** Undefined if the process has exited or the file is unreadable. */
 export function readProcText(path: string): string | undefined {
   try {
     return readFileSync(path, "utf8");
@@ -177,7 +175,7 @@ export function readProcText(path: string): string | undefined {
   }
 }
 
-/** Whether a thread of the process runs, or waits for a processor or a disk. A process that is gone has no such thread. */
+/** True if any thread is runnable or waiting for I/O. False for a process that has exited. */
 export function hasBusyThread(pid: number): boolean {
   try {
     return readdirSync(`/proc/${pid}/task`).some((thread) =>
@@ -200,7 +198,7 @@ export function isFrozen(pid: number): boolean {
   }
 }
 
-/** The text of a link in /proc, such as a process's program or one of its descriptors; undefined if it is gone. */
+/** The text of a link in /proc, such as a process's executable or one of its descriptors; undefined if it is gone. */
 export function readLink(path: string): string | undefined {
   try {
     return readlinkSync(path);

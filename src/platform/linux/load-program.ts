@@ -1,4 +1,4 @@
-/** Finds a program that the agent is about to start. */
+/** Executable lookup and prefetch. */
 import { readFile } from "node:fs/promises";
 import { delimiter, join } from "node:path";
 

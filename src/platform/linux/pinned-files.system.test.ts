@@ -1,4 +1,4 @@
-/** Each user of a pod's files gets its names first, and then the pod swaps a part of them for a link. */
+/** Each client resolves its paths first, and then the pod replaces a path component with a symlink. */
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import {
@@ -77,7 +77,7 @@ test.each(SWAPS)("a disk is the pod's after $swapped became a link", async ({ sw
 test.each([openForReading, openForWriting])("%p refuses a file that QEMU has not opened", async (open) => {
   writeFileSync(name, "", { mode: 0o600 });
   await expect(open(name)).rejects.toMatchObject({ detail: { code: "DiskNotOpen" } });
-  // An O_PATH descriptor needs no permission on the file. This process plays the QEMU that holds one.
+  // An O_PATH descriptor needs no permission on the file. This process stands in for the QEMU that holds one.
   const path = join(pod.outside, "file");
   const { fd } = walkInRoot("/", path);
   await expect(open(`/proc/${process.pid}/root${path}`)).rejects.toMatchObject({ detail: { code: "DiskNotOpen" } });
@@ -140,7 +140,7 @@ test("no client reaches a socket outside", async () => {
   expect(connectionsCount).toBe(0);
 });
 
-test("a connection that is refused is told with the name", async () => {
+test("a connection error has the original path", async () => {
   writeFileSync(name, "");
   await expect(once(connectPinned(name), "connect")).rejects.toThrow(`ECONNREFUSED ${name}`);
 });

@@ -1,4 +1,4 @@
-/** What root does with files and sockets that may be a pod's, each through a pin (pinned-path.ts). */
+/** File and socket operations that are safe for root on a pod's paths. Each uses a pin (pinned-path.ts). */
 import { errorMonitor, type EventEmitter } from "node:events";
 import {
   closeSync,
@@ -38,7 +38,7 @@ export async function listenPinned(server: Server, name: string): Promise<Pin> {
   const pin = pinEntry(name);
   await new Promise<void>((resolve, reject) => {
     server.once("error", reject);
-    // Not chmod afterwards: in a folder that QEMU may write to, the name could lead to another file by then.
+    // Not chmod afterwards: in a directory that QEMU may write to, the name could lead to another file by then.
     const umask = process.umask(0o111);
     server.listen(pin.path, resolve);
     process.umask(umask);
@@ -50,7 +50,7 @@ export async function listenPinned(server: Server, name: string): Promise<Pin> {
   return pin;
 }
 
-/** Undefined if the name leads nowhere. */
+/** Undefined if the path does not resolve. */
 export function statPinned(name: string): Stats | undefined {
   try {
     return pinFile(name).use((path) => statSync(path));
@@ -64,7 +64,7 @@ export function readPinned(name: string, bytesMax: number): Buffer {
   return pinFile(name).use((path) => {
     const found = statSync(path);
     if (!found.isFile() || found.size > bytesMax) {
-      throw new Error(`${path} is no regular file of at most ${bytesMax} bytes`);
+      throw new Error(`${path} is not a regular file of at most ${bytesMax} bytes`);
     }
     return readStart(path, found.size);
   });
@@ -74,7 +74,7 @@ export function readPinned(name: string, bytesMax: number): Buffer {
 export function readPinnedStart(name: string, bytes: number): Buffer {
   return pinFile(name).use((path) => {
     if (!statSync(path).isFile()) {
-      throw new Error(`${path} is no regular file`);
+      throw new Error(`${path} is not a regular file`);
     }
     return readStart(path, bytes);
   });
@@ -91,7 +91,7 @@ function readStart(path: string, bytes: number): Buffer {
   }
 }
 
-/** Removes a link itself, not what it leads to. Nothing happens where there is nothing. */
+/** Removes an entry without following a symlink. Ignores a missing entry. */
 export function removeEntry(name: string): void {
   try {
     pinEntry(name).use(unlinkSync);
@@ -102,7 +102,7 @@ export function removeEntry(name: string): void {
   }
 }
 
-/** Makes a directory that is closed to all but its owner, or gives the owner one that is there. A link in its place is refused. */
+/** Creates a private directory for the owner, or chowns an existing one. Rejects a symlink. */
 export function makeDirectoryFor(name: string, { uid, gid }: { readonly uid: number; readonly gid: number }): void {
   pinEntry(name).use((path) => {
     try {

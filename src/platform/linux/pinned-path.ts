@@ -1,25 +1,25 @@
 /**
- * Reaches a file of a pod without being led out of the pod.
+ * Symlink-safe path resolution inside a pod's root. A pin is an O_PATH descriptor of the resolved file.
  *
- * Agent, engine, courier and freezer run as root and name such a file /proc/PID/root/PATH. The kernel would follow an absolute
- * symbolic link in PATH from our root, and the pod can put a link there at any moment. So such a name is never given to the kernel.
- * PATH is walked one part at a time, each opened with O_PATH and O_NOFOLLOW in the descriptor of the part before. Links are read and
- * followed as the pod would follow them, and `..` ends at its root. The work is then done on /proc/self/fd/N, which stays the same
- * file whatever becomes of the name, and is short enough for a unix socket.
+ * Agent, engine, courier and freezer run as root and name a pod's file /proc/PID/root/PATH. The kernel would resolve an
+ * absolute symlink in PATH against our root, and the pod can create one at any time. So such a name is never passed to
+ * the kernel. Each component is opened with O_PATH and O_NOFOLLOW, relative to its parent's descriptor. Symlinks are
+ * resolved as in the pod, and `..` stops at its root. The operation then uses /proc/self/fd/N, which always refers to
+ * the same file and is short enough for a unix socket.
  *
- * A name carries its root with it, so it can be handed to another process, which pins it for itself. A name that is in no pod is an
- * administrator's and is used as it is.
+ * A name includes its root, so it can be sent to another process, which pins it again. Names outside pods come from an
+ * administrator and are used unchanged.
  *
- * A pin keeps its mount busy, so it is held for one piece of work only. A walk takes some microseconds for each part.
+ * A pin keeps its mount busy, so it is held for one operation only. Resolution takes a few microseconds per component.
  */
 import { closeSync, constants, openSync, readlinkSync } from "node:fs";
 import { join } from "node:path";
 import { hasErrorCode } from "../../lib/failure.ts";
 
-/** Refers to a file without opening it, so that neither a pipe nor a device in its place notices anything. */
+/** Refers to a file without opening it, so it has no side effects on a pipe or device. */
 export const O_PATH = 0o10_000_000;
 const IN_POD = /^(\/proc\/\d+\/root)(\/.*)?$/s;
-/** The kernel follows at most as many links. */
+/** The kernel's limit. */
 const LINKS_MAX = 40;
 /** A walk holds a descriptor for each directory that it is in. */
 const DEPTH_MAX = 64;
@@ -29,9 +29,9 @@ const STEPS_MAX = 256;
 const pathOfDescriptor = (fd: number): string => `/proc/self/fd/${fd}`;
 
 export class Pin {
-  /** The name for people and for other processes. */
+  /** The original path, for messages and other processes. */
   readonly name: string;
-  /** What to give the kernel, until the pin is closed. */
+  /** The path for system calls, valid until the pin is closed. */
   readonly path: string;
   #fd: number | undefined;
 
@@ -41,7 +41,7 @@ export class Pin {
     this.#fd = fd;
   }
 
-  /** Does one piece of work and closes the pin. */
+  /** Runs one operation and closes the pin. */
   use<Result>(work: (path: string) => Result): Result {
     try {
       return work(this.path);
@@ -52,7 +52,7 @@ export class Pin {
     }
   }
 
-  /** As {@link use}, for work that goes on after it has returned. */
+  /** Like {@link use}, for an asynchronous operation. */
   async useUntilSettled<Result>(work: (path: string) => Promise<Result>): Promise<Result> {
     try {
       return await work(this.path);
@@ -63,7 +63,7 @@ export class Pin {
     }
   }
 
-  /** Puts the name into the message of an error, because the number of a descriptor tells people nothing. */
+  /** Replaces the descriptor path in an error message with the original path. */
   explain(error: unknown): unknown {
     if (typeof error === "object" && error !== null && "message" in error && typeof error.message === "string") {
       const message = error.message.replaceAll(this.path, () => this.name);
@@ -80,11 +80,11 @@ export class Pin {
   }
 }
 
-/** The process through whose root a name leads; undefined for a name that is in no pod. */
+/** The PID in a /proc/PID/root path; undefined for a path outside pods. */
 export const findPodPid = (name: string): number | undefined =>
   IN_POD.test(name) ? Number(name.split("/")[2]) : undefined;
 
-/** Pins the file that a name leads to: to open it, to connect to it or to look at it. In a pod the file has to exist. */
+/** Pins a file for open, connect or stat. In a pod, the file must exist. */
 export function pinFile(name: string): Pin {
   const [, root, path = ""] = IN_POD.exec(name) ?? [];
   if (root === undefined) {
@@ -95,7 +95,7 @@ export function pinFile(name: string): Pin {
 }
 
 /**
- * Pins the directory of a name, to make or remove the entry in it. The entry itself may be a link at any time, so the pin is only for
+ * Pins the directory of a name, to create or remove the entry in it. The entry may become a link at any time, so the pin is only for
  * calls that follow none there: mkdir, mkfifo, bind, unlink, and open with O_NOFOLLOW.
  */
 export function pinEntry(name: string): Pin {
@@ -119,8 +119,8 @@ export function pinDescriptor(name: string): Pin {
 }
 
 /**
- * Our name for a path of a process whose root we see as `root`, with the links resolved that it has now. A path that leads nowhere
- * is taken as it is. The name proves nothing: it has to be pinned for each use.
+ * Translates a path of the process with root `root` into ours, resolving its current symlinks. An unresolvable path is
+ * only prefixed. The result must still be pinned for each use.
  */
 export function nameInRoot(root: string, path: string): string {
   if (root === "/") {
@@ -148,8 +148,8 @@ export function walkInRoot(root: string, path: string): Step {
 }
 
 /**
- * Undefined if the entry is no link. A stat would tell that too, but on NFS it waits until the file's dirty pages are written.
- * If a link was pinned and then replaced, the pin still leads nowhere: the kernel does not follow a link behind a descriptor.
+ * Undefined if the entry is not a symlink. Avoids stat, which on NFS waits for the file's dirty pages to be written. A
+ * pinned symlink that is then replaced is harmless, because the kernel does not follow a symlink behind a descriptor.
  */
 function readTarget(entry: string): string | undefined {
   try {
@@ -163,7 +163,7 @@ function readTarget(entry: string): string | undefined {
 }
 
 class Walk {
-  /** The root, and what lies between it and the place that the walk has reached. */
+  /** The components from the root to the current position. */
   readonly #steps: Step[];
   #linksCount = 0;
   #stepsCount = 0;
@@ -172,7 +172,7 @@ class Walk {
     this.#steps = [{ fd: openSync(root, O_PATH | constants.O_DIRECTORY), name: root }];
   }
 
-  /** The last step is the caller's from then on. */
+  /** The caller owns the returned descriptor. */
   follow(path: string): Step {
     this.#followParts(path);
     return this.#steps.pop() as Step;

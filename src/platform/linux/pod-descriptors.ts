@@ -1,5 +1,5 @@
 /**
- * What a process of a pod has open. QEMU names its disks itself, and Twinrun opens them as root. So a disk must be a file that QEMU
+ * Open descriptors of a pod's process. QEMU names its disks, and Twinrun opens them as root. So a disk must be a file that QEMU
  * could open with its own permissions, which an open descriptor proves.
  */
 import { opendirSync, statSync } from "node:fs";

@@ -4,9 +4,9 @@ import { type FileHandle, open } from "node:fs/promises";
 
 export class RawVolume {
   readonly #file: FileHandle;
-  /** The present size; that of a device never changes. */
+  /** The current size, which is fixed for a device. */
   readonly bytes: number;
-  /** The room that the file takes up. For a device this is not known, and its whole size counts. */
+  /** The allocated space of a file, or the full size of a device. */
   readonly allocatedBytes: number;
 
   private constructor(file: FileHandle, bytes: number, allocatedBytes: number) {
@@ -15,7 +15,7 @@ export class RawVolume {
     this.allocatedBytes = allocatedBytes;
   }
 
-  /** Makes the file where there is none, and at least `bytesMin` long; a device has to be that long. */
+  /** Creates a missing file and extends it to `bytesMin`. A device must already be that large. */
   static async open(path: string, access: "read" | "write", bytesMin: number): Promise<RawVolume> {
     const file = await open(path, access === "read" ? "r" : "r+").catch(async (cause: unknown) => {
       if (access === "read" || (cause as NodeJS.ErrnoException).code !== "ENOENT") {
@@ -28,7 +28,7 @@ export class RawVolume {
       if (!stat.isFile()) {
         const bytes = await findDeviceBytes(file);
         if (bytes < bytesMin) {
-          throw new Error(`the volume has ${bytes} bytes, and the disk ${bytesMin}; give it more with --size`);
+          throw new Error(`the volume has ${bytes} bytes, but the disk needs ${bytesMin}; increase --size`);
         }
         return new RawVolume(file, bytes, bytes);
       }
@@ -42,7 +42,7 @@ export class RawVolume {
     }
   }
 
-  /** Fewer bytes at the end, none behind it. */
+  /** Returns fewer bytes at the end of the volume, and none beyond it. */
   async read(offset: number, bytes: number): Promise<Buffer> {
     const buffer = Buffer.allocUnsafe(Math.max(0, Math.min(bytes, this.bytes - offset)));
     let at = 0;
@@ -64,7 +64,7 @@ export class RawVolume {
 
   async write(offset: number, content: Uint8Array): Promise<void> {
     if (offset + content.length > this.bytes) {
-      throw new Error(`${offset + content.length} is behind the end of the volume, ${this.bytes}`);
+      throw new Error(`${offset + content.length} is beyond the end of the volume, ${this.bytes}`);
     }
     let at = 0;
     while (at < content.length) {

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { silentLog } from "../telemetry/log.ts";
 import { keepStateFile, readStateFile } from "./state-file.ts";
 
-test("what is kept for the next agent makes its folder, and never throws", () => {
+test("a best-effort write creates its directory and never throws", () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-state-"));
   const path = join(directory, "web", "faults.json");
   expect([keepStateFile(path, 1, silentLog), readStateFile(path)]).toEqual([true, 1]);

@@ -1,6 +1,6 @@
 /**
- * Small files that survive the agent: written whole or not at all (a temporary file, then a rename). They are not
- * flushed to a disk: what they speak of dies with the host, and a record of an earlier boot counts for nothing.
+ * State files that survive an agent restart, written atomically. They are not flushed, because the state that they
+ * describe does not survive a reboot.
  */
 import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { dirname } from "node:path";
@@ -12,8 +12,8 @@ export function writeStateFile(path: string, value: unknown): void {
 }
 
 /**
- * The same for what only a later agent would miss: a file system that is full must not end this one, and every engine of its node
- * with it. False when it is not written.
+ * Best-effort write of state that only the next agent needs. A full file system must not crash this agent, and with it
+ * all engines of the node. Returns false on failure.
  */
 export function keepStateFile(path: string, value: unknown, log: Log): boolean {
   try {
@@ -21,12 +21,12 @@ export function keepStateFile(path: string, value: unknown, log: Log): boolean {
     writeStateFile(path, value);
     return true;
   } catch (error) {
-    log.error({ error, path }, "cannot be kept for the next agent: make room in the run directory");
+    log.error({ error, path }, "cannot save state for the next agent: free up space in the run directory");
     return false;
   }
 }
 
-/** Undefined when there is none, or none that can be read: both mean that nothing is known. */
+/** Undefined if the file is missing or unreadable. */
 export function readStateFile(path: string): unknown {
   try {
     return JSON.parse(readFileSync(path, "utf8"));
