@@ -1,8 +1,9 @@
 /**
- * The file behind a shared RAM block (memfd, /dev/shm): its holes are guest memory nobody has touched yet, and a hole
- * made in it gives memory back while QEMU runs.
+ * Backing file of a shared RAM block (memfd, /dev/shm). Its holes are untouched guest memory, and punching a hole frees
+ * memory while QEMU runs.
  *
- * Reached through QEMU's own descriptor in /proc/PID/fd, since a memfd has no name and another mount namespace hides the others.
+ * It is opened through QEMU's descriptor in /proc/PID/fd, because a memfd has no name and other files may be in another
+ * mount namespace.
  */
 import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, statfsSync, statSync } from "node:fs";
 import { pinDescriptor } from "../linux/pinned-path.ts";
@@ -28,7 +29,7 @@ export function openBacking(pid: number, block: RamBlock): Backing {
   if (fd === undefined) {
     return { tag: "unknown" };
   }
-  // hugetlbfs reports no holes. Making one loses a reserved page, and older kernels silently skip parts of a page.
+  // hugetlbfs reports no holes. Punching one loses a reserved page, and older kernels silently skip parts of a page.
   if (readFileSystem(fd) === HUGETLBFS_MAGIC) {
     closeSync(fd);
     return { tag: "unknown" };

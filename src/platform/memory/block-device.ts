@@ -1,9 +1,9 @@
 /**
- * Block devices as disks of guests: how large they are, reading past the page cache, and zeros.
+ * Block devices as VM disks: size, direct reads and zeroing.
  *
- * Why past the page cache: QEMU writes a device with O_DIRECT and, with io=native, asynchronously. For files the kernel throws
- * away what the page cache has of the place once more when such a write is done; for block devices it does not. What somebody
- * read into the cache while the write was under way would be read from there ever after.
+ * Reads bypass the page cache because QEMU writes with O_DIRECT and, with io=native, asynchronously. When such a write
+ * completes, the kernel invalidates the cached range again for files, but not for block devices. Data cached during the
+ * write would stay stale forever.
  */
 import { constants } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
@@ -19,7 +19,7 @@ const NO_ARGUMENT = new Uint8Array(8);
 
 export type OpenedDisk = { readonly file: FileHandle; readonly bytes: number; readonly isDevice: boolean };
 
-/** Opens a disk for reading while a running QEMU writes to it. A block device is read past the page cache. */
+/** Opens a disk for reading while a running QEMU writes to it. A block device is read with O_DIRECT. */
 export async function openForReading(name: string): Promise<OpenedDisk> {
   return pinDisk(name).useUntilSettled(openPastCache);
 }
@@ -79,6 +79,6 @@ export function tryZeroRange(fd: number, offset: number, length: number): boolea
   if (readErrno() === EOPNOTSUPP || readErrno() === EINVAL) {
     return false;
   }
-  check(-1, "fallocate", "look at the kernel's log for errors of the device");
+  check(-1, "fallocate", "check the kernel log for device errors");
   return false;
 }

@@ -1,8 +1,8 @@
 /**
- * Guest memory as a first copy handles it: much of it at once, and most of it never touched before, on either side.
+ * Bulk access to guest memory for the initial sync, in which most pages are untouched on both replicas.
  *
- * Untouched memory stays untouched. On the primary it is read as zeros through the file behind it; out of QEMU's own memory the
- * kernel would allocate it first. On the standby zeros are written only where something else may be.
+ * Untouched memory stays unallocated. The primary reads it as zeros through the backing file, because a read of QEMU's
+ * address space would allocate it. The standby writes zeros only where there may be data.
  */
 import { readSync } from "node:fs";
 import { type Backing, type BackingFile } from "./backing-file.ts";
@@ -14,14 +14,11 @@ import { PAGE_BYTES, type RamBlock } from "./ram-blocks.ts";
 import { applyHole, findData } from "./sparse-file.ts";
 import { type Steps } from "./cooperative-yield.ts";
 
-/** From this length on a hole is made instead of writing zeros. */
+/** The minimum run length for punching a hole instead of writing zeros. */
 const HOLE_PAGES_MIN = 16;
-/** The most pages that one hole covers. Giving back a page takes 0.1 to 0.2 µs. */
+/** The most pages that one hole covers. Freeing a page takes 0.1 to 0.2 µs. */
 const HOLE_PAGES_MAX = 65_536;
-/**
- * How many units of work one step does. A unit takes 1 to 2 µs: writing one page of zeros, looking at one run, or
- * giving back 8 pages.
- */
+/** A unit of work takes 1 to 2 µs: zeroing one page, checking one run, or freeing 8 pages. */
 const WORK_PER_STEP = 8192;
 const ZERO_PAGES = 64;
 const ZEROS = Buffer.alloc(ZERO_PAGES * PAGE_BYTES);
@@ -88,7 +85,7 @@ export class BulkCopy {
     copy.write(this.#pending, source, pendingFrom);
   }
 
-  /** Makes the pages of `runs` zero, and gives back the memory of long runs. */
+  /** Zeroes the pages of `runs`, and frees the memory of long runs. */
   *zero(runs: PageRuns): Steps {
     this.#work = 0;
     for (const piece of this.#listPieces(runs)) {
@@ -187,18 +184,18 @@ export class BulkCopy {
   }
 }
 
-/** Reads bytes of a shared block; `from` is where they lie in it. */
+/** Reads from a shared block at offset `from`. */
 function readFile({ fd, offset }: BackingFile, from: number, target: Uint8Array): void {
   for (let done = 0; done < target.length;) {
     const bytes = readSync(fd, target, done, target.length - done, offset + from + done);
     if (bytes === 0) {
-      throw new RangeError(`the file behind the guest's memory ends at ${offset + from + done}`);
+      throw new RangeError(`the VM memory's backing file ends at ${offset + from + done}`);
     }
     done += bytes;
   }
 }
 
-/** Returns false if no hole can be made, for example because huge pages are only given back whole. */
+/** Returns false on failure, for example for part of a huge page. */
 function tryHole(fd: number, offset: number, length: number): boolean {
   try {
     applyHole(fd, offset, length);

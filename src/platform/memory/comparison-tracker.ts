@@ -1,6 +1,6 @@
 /**
- * Tracking by comparing the whole memory with a copy of it: works everywhere, costs the guest's memory once more and about
- * 1 ms per MiB and scan. The last resort, and only for small guests: one of 64 GiB would stand still for a minute at each checkpoint.
+ * Dirty page tracker that compares all memory with a shadow copy. It works everywhere, but doubles memory use and takes
+ * about 1 ms per MiB and scan. A last resort for small VMs: one of 64 GiB would pause for a minute at each checkpoint.
  */
 import { Failure } from "../../lib/failure.ts";
 import { PageCopy } from "./page-copy.ts";
@@ -17,7 +17,7 @@ export class ComparisonFailure extends Failure<{
 /** The largest guest that is tracked this way. A scan of this much memory takes a second. */
 const GUEST_BYTES_MAX = 2 ** 30;
 const CHUNK_PAGES = 256;
-/** How many pages one step of the start copies. */
+/** Pages copied per startup step. */
 const STEP_PAGES = 4 * CHUNK_PAGES;
 
 export class ComparisonTracker implements Tracker {
@@ -34,7 +34,7 @@ export class ComparisonTracker implements Tracker {
     if (bytes > GUEST_BYTES_MAX) {
       throw new ComparisonFailure(
         { code: "GuestTooLarge", bytes, limitBytes: GUEST_BYTES_MAX },
-        `a guest with ${Math.ceil(bytes / 2 ** 20)} MiB of memory would stand still for seconds at each checkpoint, the limit is ${GUEST_BYTES_MAX / 2 ** 20} MiB`,
+        `a VM with ${Math.ceil(bytes / 2 ** 20)} MiB of memory would be paused for seconds at each checkpoint, the limit is ${GUEST_BYTES_MAX / 2 ** 20} MiB`,
       );
     }
     this.#copy = new PageCopy(pid, blocks);

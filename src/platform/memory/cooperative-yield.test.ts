@@ -19,7 +19,7 @@ function* count(name: string, steps: number): Steps {
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 const take = (): string => said.splice(0).join(" ");
 
-test("others get a turn after each step, and work that nobody needs any more is closed", async () => {
+test("yields after each step, and closes cancelled work", async () => {
   const done = takeTurns(count("a", 3));
   expect(take()).toBe("a1");
   await turn();
@@ -32,7 +32,7 @@ test("others get a turn after each step, and work that nobody needs any more is 
   expect(take()).toBe("c1 c2 c3 c closed");
 });
 
-test("a queue keeps the order, does at once what it can, and can be hurried", async () => {
+test("a queue preserves order, starts immediately, and can be drained synchronously", async () => {
   const queue = new StepQueue((error) => {
     throw error;
   });
@@ -51,7 +51,7 @@ test("a queue keeps the order, does at once what it can, and can be hurried", as
   expect(take()).toBe("");
 });
 
-test("after a failure, and when it is cleared, a queue does nothing more and whoever waits goes on", async () => {
+test("a failed or cleared queue stops and wakes its waiters", async () => {
   const failures: unknown[] = [];
   const queue = new StepQueue((error) => failures.push(error));
   function* fail(): Steps {

@@ -1,12 +1,12 @@
 /**
- * Long work in small steps, with a turn of the event loop for others after each: an engine that is deaf for longer than its peer
- * bears silence loses the link, whatever it was busy with.
+ * Cooperative scheduling: runs long work in small steps and yields to the event loop after each. An engine that blocks
+ * for longer than its peer's timeout loses the link.
  */
 
 /** A step takes some 20 ms at most, whatever the size of the guest. */
 export type Steps = Generator<undefined, void>;
 
-/** Resolves when the work is done; sooner when `isOver` says after a step that nobody needs it any more. */
+/** Resolves when the work is done, or early if `isOver` returns true after a step. */
 export async function takeTurns(steps: Steps, isOver: () => boolean = () => false): Promise<void> {
   while (steps.next().done !== true) {
     await new Promise((resolve) => setImmediate(resolve));
@@ -20,20 +20,20 @@ export async function takeTurns(steps: Steps, isOver: () => boolean = () => fals
 /** Runs all steps without yielding to the event loop. */
 export function takeAtOnce(steps: Steps): void {
   while (steps.next().done !== true) {
-    // Nobody else gets a turn.
+    // The condition does the work.
   }
 }
 
 /**
- * Work that has to be done in its order. Each piece gets its first step at once when nothing is before it, which is all of it
- * most of the time; what is left is done step by step in later turns.
+ * FIFO queue of stepwise tasks. If the queue is empty, a task's first step runs immediately, which usually completes
+ * it. Remaining steps run in later iterations of the event loop.
  */
 export class StepQueue {
   readonly #waiting: Steps[] = [];
   readonly #onFailed: (error: unknown) => void;
   #whenIdle: (() => void)[] = [];
 
-  /** `onFailed` is called when a piece of work throws; the pieces queued after it are given up. */
+  /** `onFailed` is called when a task throws. The tasks after it are dropped. */
   constructor(onFailed: (error: unknown) => void) {
     this.#onFailed = onFailed;
   }
@@ -45,7 +45,7 @@ export class StepQueue {
     }
   }
 
-  /** Resolves when all queued work is done or given up. It is undefined if the queue is empty. */
+  /** Resolves when all queued work is done or dropped. It is undefined if the queue is empty. */
   get idle(): Promise<void> | undefined {
     return this.#waiting.length === 0 ? undefined : new Promise((resolve) => this.#whenIdle.push(resolve));
   }
@@ -57,7 +57,7 @@ export class StepQueue {
     }
   }
 
-  /** Gives up all queued work. The work itself must not call this. */
+  /** Drops all queued work. The work itself must not call this. */
   clear(): void {
     for (const steps of this.#waiting.splice(0)) {
       steps.return(undefined); // It may hold a file open.

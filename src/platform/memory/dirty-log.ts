@@ -17,7 +17,7 @@ export const isDirtyLogBusy = (error: unknown): boolean =>
   error instanceof DirtyLogFailure && error.detail.code === "DirtyLogBusy";
 
 export type LoggedBlock = RamBlock & {
-  /** Where the block begins in the bitmap. */
+  /** The block's offset in the bitmap. */
   readonly firstGroup: number;
   readonly groupsCount: number;
   readonly isCompared: boolean;

@@ -1,4 +1,4 @@
-/** What the shim does with pages that QEMU gives back to the host. */
+/** The shim's handling of pages that QEMU discards. */
 import { afterEach, describe, expect, test } from "@jest/globals";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -22,7 +22,7 @@ function readWords(memory: GuestMemory, runs: PageRuns): readonly number[] {
   return Array.from({ length: runs.pageCount }, (_, page) => bytes.readUInt32LE(page * PAGE_BYTES + 20));
 }
 
-/** Page 5 is written before a checkpoint and page 6 after it; both are then given back. Returns what the next checkpoint sees. */
+/** Page 5 is written before a checkpoint and page 6 after it; both are then discarded. Returns what the next checkpoint sees. */
 async function discardTwoPages(
   device: string,
   shared: boolean,
@@ -71,7 +71,7 @@ describe("with free page reporting", () => {
 });
 
 test.each(["virtio-balloon-pci", REPORTING.replace("true", "false")])(
-  "a mere balloon gives its pages back (%s)",
+  "a balloon without free page reporting discards its pages (%s)",
   async (device) => {
     expect((await discardTwoPages(device, true)).held).toEqual([0, 0]);
   },

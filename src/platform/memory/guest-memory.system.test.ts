@@ -1,5 +1,5 @@
 /**
- * The property that everything rests on: a copy kept up to date by scans and reads equals the memory itself.
+ * The core invariant: a copy kept up to date by scans and reads equals the memory itself.
  */
 import { closeSync, openSync, readdirSync, readlinkSync, statSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
@@ -53,7 +53,7 @@ function readAll(): Buffer {
   const everything = new PageRuns();
   everything.add(0, memory.pageCount);
   const copy = Buffer.alloc(memory.pageCount * PAGE_BYTES);
-  // Around the tracker: the comparison tracker would answer from its own copy.
+  // Bypasses the tracker, because the comparison tracker would read its shadow copy.
   const direct = GuestMemory.open({
     pid: guest.pid,
     blocks: planRamBlocks(BLOCKS, shim.mappings),
@@ -184,8 +184,8 @@ describe.each(methods)("%s", (method) => {
   );
 });
 
-describe("a start in turns", () => {
-  test("others get a turn, and what is written after it is seen", async () => {
+describe("an asynchronous start", () => {
+  test("yields to the event loop, and tracks later writes", async () => {
     open("comparison");
     let turns = 0;
     const counting = { stop: false };
@@ -214,7 +214,7 @@ describe("a start in turns", () => {
   });
 });
 
-test("a page that was given back is seen by no scan, and is known to be a hole", async () => {
+test("a discarded page is in no scan, and is reported as a hole", async () => {
   open("userfaultfd");
   memory.startTracking();
   const writes = [5, 6].map((page) => [0, page, 77] as const);
@@ -263,7 +263,7 @@ describe("choice of the method", () => {
     expect(memory.passedOver[1]).toMatch(/^userfaultfd: .*shim/);
   });
 
-  test("memory is not compared where the guest would stand still for long, and the reasons are told once", () => {
+  test("comparison is refused if the pause would be long, and the reasons are reported once", () => {
     const bytes = 2 ** 30 + 4096;
     const blocks = [{ name: "pc.ram", bytes, address: 0n }];
     memory = GuestMemory.open({ pid: guest.pid, blocks, method: "comparison" });
@@ -310,7 +310,7 @@ describe("untouched memory", () => {
     expect(touchedPages()).toEqual(touched);
   });
 
-  test("reading much at once touches nothing, and tells the same as reading does", async () => {
+  test("a bulk read allocates nothing, and matches a normal read", async () => {
     open("userfaultfd");
     await guest.ask({ tag: "write", writes: [[0, 700, 7]] }, "done");
     runs.clear();
@@ -323,7 +323,7 @@ describe("untouched memory", () => {
     expect(sharedPages).toBe(1);
   });
 
-  test("writing much at once fills what nobody has touched, and leaves the rest to the ordinary way", async () => {
+  test("a bulk write fills untouched pages, and writes the rest normally", async () => {
     open("userfaultfd");
     await guest.ask(
       {
@@ -336,10 +336,10 @@ describe("untouched memory", () => {
       "done",
     );
     runs.clear();
-    runs.add(0, 40); // Page 10 is there.
+    runs.add(0, 40); // Page 10 is present.
     runs.add(45, 2); // Too short to be filled.
-    runs.add(50, 10); // The first is there.
-    runs.add(100, 200); // Nothing is.
+    runs.add(50, 10); // The first is present.
+    runs.add(100, 200); // None is present.
     runs.add(2040, 20); // Across two blocks.
     const source = Buffer.alloc(runs.pageCount * PAGE_BYTES);
     for (let at = 0; at < source.length; at += 4) {
@@ -359,7 +359,7 @@ describe("untouched memory", () => {
     expect([runs.start(0), runs.pageCount]).toEqual([101, 1]);
   });
 
-  /** Pages that the file behind the first block has. */
+  /** Allocated pages of the first block's backing file. */
   function countTouched(): number {
     const link = `/proc/${guest.pid}/fd`;
     const fd = readdirSync(link).find((name) => readlinkSync(`${link}/${name}`).includes("memory-backend-memfd"));

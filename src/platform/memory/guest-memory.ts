@@ -1,8 +1,8 @@
 /**
- * The memory of one guest, seen from outside of its QEMU: which pages were written, reading them, writing them.
+ * Access to a VM's memory from outside QEMU: dirty page tracking, reads and writes.
  *
- * Pages have global numbers (see ram-blocks.ts). A scan and the reading that follows give one moment of the guest only while it
- * is stopped; while it runs they are good for the first copy, which a later stopped scan completes.
+ * Page numbers are global (see ram-blocks.ts). A scan and the following read are consistent only while the VM is
+ * paused. While it runs they serve the initial sync, which a later paused scan completes.
  */
 import { messageOf } from "../../lib/failure.ts";
 import { type Log } from "../telemetry/log.ts";
@@ -22,7 +22,7 @@ import { createTracker, type TrackerOptions, TRACKING_METHODS, TrackingFailure }
 export type GuestMemoryOptions = TrackerOptions & {
   readonly blocks: readonly PlacedBlock[];
   readonly method: "auto" | TrackingMethod;
-  /** Receives the method that was chosen, and why others were passed over. */
+  /** Receives the method that was chosen, and why others were skipped. */
   readonly log?: Pick<Log, "info"> | undefined;
 };
 
@@ -65,7 +65,7 @@ export class GuestMemory {
     return this.#method;
   }
 
-  /** Why better methods were passed over; empty when the best or the demanded one is used. */
+  /** The reasons for skipping better methods; empty if the best or the requested one is used. */
   get passedOver(): readonly string[] {
     return this.#passedOver;
   }
@@ -85,15 +85,15 @@ export class GuestMemory {
     this.#tracker = undefined;
   }
 
-  /** Begins to see writes: everything before counts as already known. Throws TrackingUnavailable when no method works. */
+  /** Starts tracking with all pages clean. Throws TrackingUnavailable if no method works. */
   startTracking(): void {
     takeAtOnce(this.#stepsOfStart());
   }
 
   /**
-   * Like {@link startTracking}, but yields to the event loop after each GiB, because a large guest takes a second. A
-   * write made before it resolves may or may not count as known. So a second start waits for the first to end, which
-   * could otherwise count as known a write that the second has to see. Resolves early when the memory is closed.
+   * Like {@link startTracking}, but yields after each GiB, because a large VM takes a second. A write before it
+   * resolves may or may not be reported. Starts are therefore serialized, or the first could clear a write that the
+   * second must see. Resolves early when the memory is closed.
    */
   startTrackingInTurns(): Promise<void> {
     const start = (): Promise<void> =>
@@ -118,7 +118,7 @@ export class GuestMemory {
     }
   }
 
-  /** As {@link scan} while the guest runs, with turns of the event loop for others: all of a large guest takes 0.2 s. */
+  /** Like {@link scan} for a running VM, but yields to the event loop, because a large VM takes 0.2 s. */
   async scanInTurns(runs: PageRuns): Promise<void> {
     const tracker = this.#tracker;
     runs.clear();
@@ -147,7 +147,7 @@ export class GuestMemory {
     this.#copy.writeBlocks(pages, masks, source);
   }
 
-  /** As {@link read}, for much at once while the guest runs: memory that nobody has touched stays so, and is read as zeros. */
+  /** Like {@link read}, for large ranges of a running VM. Untouched memory reads as zeros and stays unallocated. */
   readBulk(runs: PageRuns, target: Uint8Array): number {
     return this.#tracker?.read?.(runs, target, 0) ?? this.#bulk.read(runs, target);
   }
@@ -157,10 +157,7 @@ export class GuestMemory {
     this.#bulk.write(runs, source);
   }
 
-  /**
-   * Replaces `runs` by the pages that may hold something else than zeros, and some beside them: all that a first copy has to
-   * read, by {@link readBulk}.
-   */
+  /** Replaces `runs` with a superset of the nonzero pages. The initial sync reads these with {@link readBulk}. */
   *listPopulated(runs: PageRuns): Steps {
     runs.clear();
     for (const [index, block] of this.blocks.entries()) {
@@ -169,8 +166,8 @@ export class GuestMemory {
   }
 
   /**
-   * Whether no memory backs a page, so that its content does not matter: it was never touched, or a balloon has given
-   * it back, which no scan reports. The guest's next write to it is seen like any other.
+   * True if no memory backs a page, so that its content does not matter: it is untouched, or a balloon discarded it,
+   * which no scan reports. The next write to it is tracked normally.
    */
   isHole(page: number): boolean {
     const index = this.blocks.findIndex(({ firstPage, pageCount }) => page < firstPage + pageCount);
@@ -183,8 +180,8 @@ export class GuestMemory {
   }
 
   /**
-   * Makes the pages of `runs` zero. What nobody has touched is left alone; long runs of a shared block become holes, so a standby
-   * uses no more memory than its primary; short ones are written, which is cheaper.
+   * Zeroes the pages of `runs`, skipping untouched ones. Long runs of a shared block become holes, so that a standby
+   * uses no more memory than its primary. Short runs are cheaper to write.
    */
   applyZeros(runs: PageRuns): Steps {
     return this.#bulk.zero(runs);
@@ -202,8 +199,8 @@ export class GuestMemory {
   }
 
   /**
-   * They stay open on purpose: else the kernel frees all of the guest's memory before it reports the death of its
-   * process, which takes a takeover's time (768 MiB on a busy host: 0.7 s).
+   * The files stay open on purpose. Otherwise the kernel frees all guest memory before it reports QEMU's exit, which
+   * delays a failover (768 MiB on a busy host: 0.7 s).
    */
   #openBackings(): readonly Backing[] {
     this.#backings ??= this.blocks.map((block) => openBacking(this.#options.pid, block));
@@ -217,7 +214,7 @@ export class GuestMemory {
       const { method } = this.#options;
       throw new TrackingFailure(
         { code: "TrackingUnavailable", method: method === "auto" ? "comparison" : method },
-        `writes of the guest cannot be tracked (${this.passedOver.join("; ")}): set tracker to auto, or use the shim of this release`,
+        `the VM's memory writes cannot be tracked (${this.passedOver.join("; ")}): set tracker to auto, or use the shim of this release`,
       );
     }
   }

@@ -38,12 +38,12 @@ test("death is noticed at once, also of a process that is not our child", async 
   expect(guest.dead).toBe(true);
   expect(guest.sendSignal("SIGKILL")).toBe(false);
   await new Promise<void>((resolve) => {
-    guest.onDeath(resolve); // Too late is not lost.
+    guest.onDeath(resolve); // A late listener is still called.
   });
   guest.close();
 });
 
-test("a process is known again by its start time, and another one with its number is not taken for it", () => {
+test("the start time distinguishes a process from another with the same PID", () => {
   const pid = startSleep();
   const startTime = readStartTime(pid) ?? "";
   expect(startTime).toMatch(/^\d+$/);

@@ -1,14 +1,13 @@
 /**
- * A QEMU process as a thing that can be watched and killed without ever hitting another one that got its number.
+ * Handle for watching and signalling a QEMU process, safe against PID reuse.
  *
- * The pidfd is the identity: death is noticed by the event loop the moment the kernel reports it, no matter whose child it is,
- * and signals go through it. The start time is the identity across a restart of the agent, in its state file.
+ * Signals use a pidfd, which also reports the exit to the event loop immediately, even for a process that is not our
+ * child. The start time, stored in the state file, identifies the process across agent restarts.
  *
- * Death takes time: the kernel first takes a guest's memory apart (768 MiB: 80 to 190 ms on a busy host) and only then closes
- * sockets and reports the end. The memory is taken apart by the last of the threads, so all others end before it, within two
- * milliseconds: {@link GuestProcess.onDying} waits for the end of two threads and then looks at the flag that the kernel gives
- * to a process that ends. A standby can take over 100 ms earlier, and nobody looks while nothing happens.
- * {@link GuestProcess.onDeath} is for those who need the disks unlocked and the number free.
+ * Exit is slow: the kernel frees guest memory (768 MiB: 80 to 190 ms on a busy host) before it closes sockets and
+ * reports the exit. The last thread does that, and all others exit within 2 ms. So {@link GuestProcess.onDying} watches
+ * two threads and then checks PF_EXITING. A standby can take over 100 ms earlier, without idle polling. Use {@link
+ * GuestProcess.onDeath} to wait until the disks are unlocked and the PID is free.
  */
 import { closeSync, openSync, readdirSync, readFileSync, readSync } from "node:fs";
 import { constants } from "node:os";
@@ -19,16 +18,16 @@ export class GuestProcessFailure extends Failure<{ readonly code: "ProcessGone";
 
 export interface GuestProcess {
   readonly pid: number;
-  /** Ticks since boot, as text: (pid, startTime) names a process for good. */
+  /** Ticks since boot, as text: (pid, startTime) identifies a process uniquely. */
   readonly startTime: string;
   readonly dead: boolean;
-  /** Called once from the event loop after the death; also when that was before this call. */
+  /** Calls back once from the event loop after the exit, even if the process has already exited. */
   onDeath(callback: () => void): void;
-  /** Called once when the process will never run the guest again: it is being taken apart or dead. */
+  /** Calls back once when the process is exiting or has exited, and so will never run the VM again. */
   onDying(callback: () => void): void;
   /** Returns false if the process is already dead. */
   sendSignal(signal: "SIGKILL" | "SIGTERM" | "SIGSTOP" | "SIGCONT"): boolean;
-  /** Ends the watching, not the process. */
+  /** Stops watching. The process keeps running. */
   close(): void;
 }
 
@@ -49,7 +48,7 @@ export function openGuestProcess(pid: number, startTime?: string): GuestProcess 
   return new OpenProcess(pid, pidfd, found);
 }
 
-/** When process `pid` was started, in ticks since boot; undefined when there is none or it is a zombie. */
+/** The start time of process `pid`, in ticks since boot; undefined when there is none or it is a zombie. */
 export function readStartTime(pid: number): string | undefined {
   try {
     const fields = parseStat(readFileSync(`/proc/${pid}/stat`, "latin1"));
@@ -74,7 +73,7 @@ export function listThreads(pid: number): readonly Thread[] {
   });
 }
 
-/** The thread that the process itself knows as `innerTid`: in a pod it has a PID namespace of its own, and other numbers. */
+/** Translates a thread id from the process's PID namespace to ours. */
 export function findThread(pid: number, innerTid: number): number | undefined {
   return listThreads(pid).find(({ tid }) => readInnerTid(pid, tid) === innerTid)?.tid;
 }
@@ -84,16 +83,16 @@ function readInnerTid(pid: number, tid: number): number {
   return Number(/^NSpid:.*?([0-9]+)$/m.exec(status)?.[1] ?? tid);
 }
 
-/** Sets how a thread shares the processor: -20 (much) to 19 (little). */
+/** Sets a thread's nice value: -20 (highest priority) to 19. */
 export function applyNice(tid: number, nice: number): void {
   const PRIO_PROCESS = 0;
   // SAFETY: integers only.
   check(setpriority(PRIO_PROCESS, tid, nice), "setpriority", "a raised priority needs root or CAP_SYS_NICE");
 }
 
-/** How often the process is polled for its exit where the kernel cannot watch threads (before 6.9). */
+/** The exit polling interval on kernels without thread pidfds (before 6.9). */
 const DYING_LOOK_MS = 25;
-/** How often the process is polled after one thread has ended. The others follow soon, unless it ended on its own. */
+/** The polling interval after one thread has ended. The others follow soon, unless it ended on its own. */
 const CLOSE_LOOK_MS = 1;
 const CLOSE_LOOKS_MAX = 100;
 
@@ -272,7 +271,7 @@ function watchThread(tid: number, onEnded: () => void): WatchedThread | undefine
 }
 
 function guestGone(pid: number, cause?: unknown): GuestProcessFailure {
-  return new GuestProcessFailure({ code: "ProcessGone", pid }, `process ${pid} is gone: start the guest anew`, {
+  return new GuestProcessFailure({ code: "ProcessGone", pid }, `process ${pid} is gone: restart the VM`, {
     cause,
   });
 }

@@ -29,10 +29,10 @@ test.each<Case>([
 ])("$when: missed $isMissed", ({ method = "userfaultfd", rules, given, isMissed }) => {
   const found = findMissedWrites(method, [{ ...mapping, ...given }], { ...old, ...rules });
   expect(found !== undefined).toBe(isMissed);
-  expect(found ?? "restart the guest").toContain("restart the guest");
+  expect(found ?? "restart the VM").toContain("restart the VM");
 });
 
-test("what this kernel does is found out once", () => {
+test("the kernel is probed only once", () => {
   const rules = readHugePageRules();
   expect(rules).toEqual({ reportsUnmapped: expect.any(Boolean), areAllowed: expect.any(Boolean) });
   expect(readHugePageRules()).toBe(rules);

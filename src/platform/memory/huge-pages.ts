@@ -1,11 +1,11 @@
 /**
- * Guest memory in huge pages of shared memory, where some kernels miss writes.
+ * Detection of transparent huge pages in shared guest memory, for which some kernels miss writes.
  *
- * Such a page has one entry for 2 MiB in the page table. The kernel takes that entry away when it splits the page, or when a balloon
- * gives back a part of it, and until somebody touches the place again there is nothing in the page table. PAGEMAP_SCAN passes over
- * what has no entry on kernels without the mend of August 2026 (40de8160ca7f): what was written there is never reported. Soft-dirty
- * bits go with the entry on every kernel. The shim keeps huge pages out of the guest memory of each QEMU that it is loaded into;
- * here it is seen whether that is so, for QEMUs that were started with an older one.
+ * Such a page has one page table entry for 2 MiB. The kernel removes it when it splits the page or a balloon discards
+ * part of it, and the range stays unmapped until the next access. Without the fix of August 2026 (40de8160ca7f),
+ * PAGEMAP_SCAN skips unmapped ranges, so their writes are never reported. Soft-dirty bits are lost with the entry on
+ * every kernel. The shim disables huge pages for guest memory; this check is for QEMUs that were started with an older
+ * shim.
  */
 import { closeSync, openSync, readFileSync } from "node:fs";
 import { mmap, munmap } from "./libc.ts";
@@ -15,9 +15,9 @@ import { type TrackingMethod } from "./tracker.ts";
 import { openOwnUserfaultfd, watchMemory } from "./userfaultfd.ts";
 
 export type HugePageRules = {
-  /** Whether this kernel's PAGEMAP_SCAN reports what has no entry in the page table. */
+  /** True if this kernel's PAGEMAP_SCAN reports unmapped ranges. */
   readonly reportsUnmapped: boolean;
-  /** Whether shared memory may be in huge pages here at all. */
+  /** True if this host allows huge pages for shared memory. */
   readonly areAllowed: boolean;
 };
 
@@ -26,7 +26,7 @@ const SETTING_OF_SIZE = "/sys/kernel/mm/transparent_hugepage/hugepages-2048kB/sh
 const PMD_BYTES = 2 ** 21;
 const FAILED = 0xffff_ffff_ffff_ffffn;
 
-/** Why `method` would miss writes to these mappings, with the remedy; undefined when it sees them all. */
+/** Returns why `method` would miss writes to these mappings, with the remedy; undefined when it sees them all. */
 export function findMissedWrites(
   method: TrackingMethod,
   mappings: readonly NotedMapping[],
@@ -39,8 +39,8 @@ export function findMissedWrites(
     mappings.every(({ shared, isNeverHuge }) => !shared || isNeverHuge === true);
   return isSafe
     ? undefined
-    : "this kernel misses writes to huge pages of shared memory, which the guest may have: restart the guest with the shim of this " +
-        `release, or install a kernel of September 2026 or later, or write never into ${SETTING} and restart the guest`;
+    : "this kernel misses writes to huge pages of shared memory, which the VM may have: restart the VM with the shim of this " +
+        `release, or install a kernel of September 2026 or later, or write never into ${SETTING} and restart the VM`;
 }
 
 let known: HugePageRules | undefined;
@@ -51,7 +51,7 @@ export function readHugePageRules(): HugePageRules {
   return known;
 }
 
-/** The setting in force stands in brackets; a kernel without it has no such pages. */
+/** The active value is in brackets. A kernel without the file has no such pages. */
 function isAllowed(path: string): boolean {
   try {
     return !/\[(never|deny|inherit)\]/.test(readFileSync(path, "latin1"));
@@ -71,7 +71,7 @@ function reportsUnmapped(): boolean {
     return false;
   }
   const pagemap = openSync("/proc/self/pagemap", "r");
-  // SAFETY: the kernel picks an unused place; nobody reads or writes it, and it is unmapped below.
+  // SAFETY: the kernel picks an unused address; it is never accessed, and it is unmapped below.
   const room = BigInt(mmap(0, 2 * PMD_BYTES, READ_WRITE, SHARED_ANONYMOUS, -1, 0));
   try {
     // An aligned 2 MiB of the mapping has no page table, because nothing else is mapped in that range.

@@ -1,5 +1,5 @@
 /**
- * The C library as this folder uses it: the only file that declares foreign functions.
+ * libc bindings: the only file that declares foreign functions.
  *
  * Contract: every function here returns what C returns; {@link check} turns -1 into a Failure that names the call. Buffers are
  * passed as typed arrays or Buffers, whose bytes lie outside the JavaScript heap and do not move; {@link addressOf} is for the
@@ -127,7 +127,7 @@ export function systemCallFailure(call: string, remedy: string): SystemCallFailu
   return new SystemCallFailure({ code: "SystemCallFailed", call, error }, `${call} failed with ${error}: ${remedy}`);
 }
 
-/** Where the bytes of a typed array lie. The caller keeps the array referenced as long as the address is in use. */
+/** The address of a typed array's bytes. The caller keeps the array referenced as long as the address is in use. */
 export function addressOf(bytes: Bytes): bigint {
   return koffi.address(bytes);
 }
@@ -138,7 +138,7 @@ export type Mapping = { readonly bytes: ArrayBuffer; close(): void };
 export function openMapping(fd: number, bytes: number): Mapping {
   const PROT_READ_WRITE = 3;
   const MAP_SHARED = 1;
-  // SAFETY: the kernel picks an unused place; the mapping is ours until close().
+  // SAFETY: the kernel picks an unused address; the mapping is ours until close().
   const at = BigInt(mmap(0, bytes, PROT_READ_WRITE, MAP_SHARED, fd, 0));
   if (at === 0xffff_ffff_ffff_ffffn) {
     throw systemCallFailure("mmap", "check the memory limit of this process");
@@ -190,7 +190,7 @@ export function createUserfaultfd(): number {
 export function openDuplicate(pidfd: number, fd: number): number {
   // SAFETY: integers only.
   const copy = syscall(SYS_PIDFD_GETFD, pidfd, fd, 0, 0, 0);
-  return check(copy, "pidfd_getfd", "run as root or with CAP_SYS_PTRACE, and with the guest alive");
+  return check(copy, "pidfd_getfd", "run as root or with CAP_SYS_PTRACE, and check that QEMU is running");
 }
 
 export function sendSignal(pidfd: number, signal: number): number {

@@ -14,7 +14,7 @@ export function explainMissingShim(pid: number): string {
   }
   return ignoresPreload(pid)
     ? "its executable is setuid or has a file capability; set qemu.binary to a plain copy, then restart the VM"
-    : `name twinrun-shim.so as "shim" in the agent's file and start the guest anew`;
+    : `set "shim" to twinrun-shim.so in the agent's configuration file and restart the VM`;
 }
 
 function explainInPod(pid: number, hasStartScript: boolean): string {

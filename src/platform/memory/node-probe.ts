@@ -1,4 +1,4 @@
-/** Tries on this node what engines need of its kernel. Version numbers say nothing about backports, build options or policies. */
+/** Probes the kernel features that engines need. Version numbers do not reveal backports, build options or policies. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, openSync, readFileSync } from "node:fs";

@@ -182,7 +182,7 @@ describe("modes", () => {
 
   test("no packet is lost, doubled or overtaken while the gate is opened and held again and again", async () => {
     let count = 0;
-    let raced = 0; // Openings that met a packet: else the race was not there to be lost.
+    let raced = 0; // Openings that raced with a packet. Without any, the test proves nothing.
     for (let round = 0; round < 3 || (raced < 10 && round < 30); round++) {
       const isDone = watchDone(guest.ask({ tag: "sendAlways", from: count, count: 2000, tap: 0 }, "sent"));
       count += 2000;
@@ -291,7 +291,7 @@ describe("waiting output", () => {
     }
   }
 
-  test("calls back once for the first packet behind each position", async () => {
+  test("calls back once for the first packet after each position", async () => {
     const calls = { count: 0 };
     shim.gate.onOutput(() => calls.count++);
     await send(0, 10);
@@ -325,7 +325,7 @@ describe("waiting output", () => {
       await send(first, 3);
       times.push(monotonicMs());
       while (monotonicMs() < (times.at(-1) ?? 0) + 40) {
-        // Without a processor for anything else.
+        // Blocks the event loop.
       }
       const [before = 0, after = 0] = times.slice(-2);
       expect(shim.gate.outputSinceMs).toBeGreaterThanOrEqual(before);
@@ -335,7 +335,7 @@ describe("waiting output", () => {
     }
   });
 
-  test("is measured from when the engine first sees it, if an older shim notes no time", async () => {
+  test("is measured from when the engine first sees it, if an older shim records no time", async () => {
     shim.gate.onOutput(() => undefined);
     await send(0, 1);
     clearLongWord(OUTPUT_SINCE_OFFSET);
@@ -370,7 +370,7 @@ describe("waiting output", () => {
   });
 });
 
-describe("engines come and go", () => {
+describe("engine restarts", () => {
   beforeEach(() => begin({ TWINRUN_OUTPUT: "held" }));
 
   test("a second engine is refused", () => {
@@ -428,7 +428,7 @@ describe("engines come and go", () => {
       throw new Error("opened");
     } catch (error) {
       expect((error as Failure<{ code: string }>).detail).toEqual({ code: "ShimMissing", pid: bare.pid });
-      expect(String(error)).toContain("name twinrun-shim.so");
+      expect(String(error)).toContain("to twinrun-shim.so");
     } finally {
       await bare.stop();
     }

@@ -1,17 +1,17 @@
 /**
- * Holds back what the guest sends until the standby could repeat it.
+ * Output gate: buffers the VM's packets until the standby has the state that produced them.
  *
- * Inside of QEMU the shim stands before every tap and, by `mode`, lets packets pass (open), keeps them in a ring of shared memory
- * (held), drops them (closed), or lets them pass until a time and holds them from then on (leased). Here is the only one who takes
- * packets out of the ring: in order, each at most once. After
- * {@link OutputGate.discard} none of those held leaves at all. Mode and ring live in QEMU: an engine that dies leaves the gate as
- * it was, and the next one finds what is held and decides.
+ * The shim intercepts QEMU's writes to every tap. Depending on `mode`, it passes packets (open), buffers them in a
+ * shared-memory ring (held), drops them (closed), or passes them until a deadline and buffers them afterwards (leased).
+ * This class is the ring's only consumer, and sends packets in order and at most once. {@link OutputGate.discard} drops
+ * all buffered packets. Mode and ring live in QEMU, so they survive an engine crash, and the next engine decides what
+ * to do with them.
  *
- * A position is how many bytes of records the guest has put into the ring so far; taken while the guest is stopped it is the
- * boundary of an epoch. Positions are numbers of this gate object, not of the guest: they mean nothing to the next engine.
+ * A position is the number of record bytes written to the ring so far. Taken while the VM is paused, it is an epoch
+ * boundary. Positions are local to this object, and are meaningless to the next engine.
  *
- * The ring's format and the reason for `released` next to `tail` are in shim/shim.c. The pod can write anything into the ring,
- * so each record is validated. After an invalid one the next record cannot be found, and the rest is dropped.
+ * shim/shim.c specifies the ring's format, and why it has both `released` and `tail`. The pod can write anything into
+ * the ring, so each record is validated. After an invalid one the next record cannot be found, and the rest is dropped.
  */
 import { closeSync, readSync, writeSync } from "node:fs";
 import { Failure } from "../../lib/failure.ts";
@@ -31,7 +31,7 @@ import { duplicateTap } from "./standby-taps.ts";
 
 export class OutputGateFailure extends Failure<{ readonly code: "OutputGateStuck"; readonly pid: number }> {}
 
-/** What a release did: packets handed to a tap, and those no tap would take. */
+/** The result of a release: packets written to a tap, and packets dropped. */
 export type Released = { readonly packets: number; readonly bytes: number; readonly dropped: number };
 
 export type OutputGateOptions = {
@@ -47,17 +47,17 @@ export type OutputGateOptions = {
 type Tap = { readonly fd: number; readonly ownFd: number; checkedAt: number };
 
 /**
- * How long to sleep between tries of the lock. QEMU holds it for microseconds for each packet, so a wait of
+ * The sleep between lock attempts. QEMU holds it for microseconds for each packet, so a wait of
  * LOCK_WAIT_MS_MAX means that QEMU is frozen.
  */
 const LOCK_WAIT_US = 50;
 const LOCK_WAIT_MS_MAX = 500;
 /**
- * How often the lock is tried without sleeping, about 20 µs in all. A guest that sends without a break leaves the lock
+ * Lock attempts without sleeping, about 20 µs in all. A guest that sends without a break leaves the lock
  * free for only a microsecond at a time.
  */
 const LOCK_SPINS = 2000;
-/** How often a write to a full tap is tried. Then the packet is dropped, as a full switch port would drop it. */
+/** Write attempts on a full tap. Then the packet is dropped, as a full switch port would drop it. */
 const FULL_TAP_TRIES = 20;
 const FULL_TAP_WAIT_US = 50;
 
@@ -80,7 +80,7 @@ export class OutputGate {
   #packetsHeld = 0;
   #droppedHere = 0;
   #marked: number;
-  /** When this process first saw new output. It is used with an older shim, which does not note that time. */
+  /** The time when this process first saw new output. Used with an older shim, which does not record it. */
   #seenAtMs: number | undefined;
   #callback: (() => void) | undefined;
   #closed = false;
@@ -148,7 +148,7 @@ export class OutputGate {
     return this.#load(WORD.dropped) + this.#droppedHere;
   }
 
-  /** How often QEMU found the ring full and had to wait. */
+  /** The number of times that QEMU found the ring full and had to wait. */
   get fullCount(): number {
     return this.#load(WORD.full);
   }
@@ -158,8 +158,8 @@ export class OutputGate {
   }
 
   /**
-   * Takes effect before it returns: no packet leaves by the mode before. To "open" is {@link openAndRelease}; the other modes
-   * leave what is held in the ring.
+   * Takes effect before it returns, so no packet leaves under the previous mode. "open" calls {@link openAndRelease};
+   * the other modes leave buffered packets in the ring.
    */
   setMode(mode: GateMode): void {
     if (mode === "open") {
@@ -167,7 +167,7 @@ export class OutputGate {
       return;
     }
     this.#store(WORD.mode, MODES.indexOf(mode));
-    // A packet may be on its way by the old mode. Once the lock was free, all later ones see the new mode.
+    // A packet may be in flight under the old mode. Once the lock was free, all later ones see the new mode.
     this.#waitForLock(() => this.#load(WORD.lock) === LOCK.free);
   }
 
@@ -182,7 +182,7 @@ export class OutputGate {
     return head;
   }
 
-  /** Only packets behind this position count for {@link outputSinceMs} and {@link onOutput} from now on. */
+  /** Only packets after this position count for {@link outputSinceMs} and {@link onOutput} from now on. */
   #mark(position: number): void {
     this.#marked = position;
     this.#seenAtMs = undefined;
@@ -190,8 +190,8 @@ export class OutputGate {
   }
 
   /**
-   * When the first packet behind the last {@link position} was held, in milliseconds of the host's monotonic clock; undefined while
-   * there is none, and once all have left or were discarded. QEMU notes the time itself: this process may get a processor much later.
+   * The time (monotonic ms) when the first packet after the last {@link position} was buffered. Undefined if there is
+   * none, or all were released or discarded. QEMU records the time, because this process may be scheduled much later.
    */
   get outputSinceMs(): number | undefined {
     if (this.#advanceHead() <= this.#marked) {
@@ -202,8 +202,8 @@ export class OutputGate {
   }
 
   /**
-   * Lets packets pass until `untilMs` of the host's monotonic clock, and not a moment longer whatever becomes of this process.
-   * Those that were held since the last lease was over leave first.
+   * Passes packets until `untilMs` on the monotonic clock. The lease expires even if this process dies. Packets
+   * buffered since the previous lease expired are sent first.
    */
   permitUntil(untilMs: number): void {
     this.#store(WORD.leasedUntil, Math.floor(untilMs) >>> 0);
@@ -215,7 +215,7 @@ export class OutputGate {
     }
   }
 
-  /** Sends what lies before `position`, in order. */
+  /** Sends the packets before `position`, in order. */
   releaseThrough(position: number): Released {
     this.#releases++;
     const through = Math.min(position, this.#advanceHead()) >>> 0;
@@ -259,14 +259,14 @@ export class OutputGate {
     return isValid ? (at + bytes) >>> 0 : undefined;
   }
 
-  /** Sends all that is held; the mode stays. */
+  /** Sends all buffered packets without changing the mode. */
   releaseAll(): Released {
     const head = this.#advanceHead();
     this.#mark(head);
     return this.releaseThrough(head);
   }
 
-  /** Sends all that is held, then opens; a packet sent meanwhile neither overtakes nor is left behind. */
+  /** Sends all buffered packets and opens the gate. A concurrent packet is neither reordered nor left in the ring. */
   openAndRelease(): Released {
     return this.#releaseLocked(() => {
       this.#store(WORD.armed, 0);
@@ -274,7 +274,7 @@ export class OutputGate {
     });
   }
 
-  /** Sends all that is held and does `then` before QEMU can add to it. */
+  /** Sends all buffered packets and calls `then` before QEMU can add more. */
   #releaseLocked(then: () => void = () => undefined): Released {
     // Most packets are sent without the lock, so that QEMU is kept waiting for a few packets only.
     const first = this.releaseAll();
@@ -292,7 +292,7 @@ export class OutputGate {
     }
   }
 
-  /** Throws away what is held. Returns how many packets that were. */
+  /** Drops all buffered packets and returns their number. */
   discard(): number {
     const packets = this.heldPackets;
     this.#mark(this.#advanceHead());
@@ -312,8 +312,8 @@ export class OutputGate {
   }
 
   /**
-   * Calls back once from the event loop when the guest has sent something behind the last {@link position} while held. Armed by
-   * `position()` and by this call; not again before the next position, so a busy guest costs one system call an epoch.
+   * Calls back once from the event loop when a packet is buffered after the last {@link position}. Only `position()`
+   * and this call arm it, so a busy VM costs one system call per epoch.
    */
   onOutput(callback: () => void): void {
     this.#callback = callback;
@@ -375,7 +375,7 @@ export class OutputGate {
     return false;
   }
 
-  /** Our duplicate of QEMU's tap, checked once a release: a NIC may be unplugged and its number go to another. */
+  /** Our duplicate of QEMU's tap, checked once per release: a NIC may be unplugged and its descriptor reused. */
   #tapOf(fd: number): Tap | undefined {
     const { pid, pidfd } = this.#options;
     const known = this.#taps.get(fd);

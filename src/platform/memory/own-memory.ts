@@ -1,4 +1,4 @@
-/** This process's own memory, given back after a first copy has passed hundreds of MiB through it. */
+/** Heap trimming after an initial sync, which passes hundreds of MiB through this process. */
 import { mallocTrim } from "./libc.ts";
 
 /** Collects garbage, where Node was started with --expose-gc, and returns what is free to the kernel. Takes some 10 ms. */

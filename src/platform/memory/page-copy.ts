@@ -22,7 +22,7 @@ const RANGES_MAX = 1024; // IOV_MAX
 /** A page needs the most ranges when every other one of its blocks is written. */
 const RANGES_PER_PAGE_MAX = 32;
 const CALL_BYTES_MAX = 1 << 30; // The kernel stops a little below 2 GiB.
-const REMEDY = "the engine needs root or CAP_SYS_PTRACE, and the guest's process has to be alive";
+const REMEDY = "the engine needs root or CAP_SYS_PTRACE, and QEMU must be running";
 
 export class PageCopy {
   readonly #pid: number;
@@ -159,7 +159,7 @@ export class PageCopy {
     if (copiedBytes !== wantedBytes) {
       throw new PageCopyFailure(
         { code: "GuestMemoryGone", copiedBytes, wantedBytes },
-        `only ${copiedBytes} of ${wantedBytes} bytes of guest memory could be copied: a RAM block was unmapped; start the engine anew`,
+        `only ${copiedBytes} of ${wantedBytes} bytes of guest memory could be copied: a RAM block was unmapped; restart the engine`,
       );
     }
     return wantedBytes;

@@ -1,10 +1,10 @@
 /**
- * Makes pages that nobody has touched yet, as most of a standby's memory is at a first copy.
+ * Populates untouched pages with UFFDIO_COPY. Most of a standby's memory is untouched during the initial sync.
  *
- * With UFFDIO_COPY the kernel makes a whole run of pages out of what is given, in one call: half the time of process_vm_writev, for
- * which it clears and maps each page first (330 ms for a GiB instead of 600). Like a page that QEMU touches, such a page belongs to
- * QEMU's cgroup. Writing to the file behind the memory is as fast, but what that allocates belongs to the writer: the memory of every
- * standby would count to the agent's pod, the first one that a kubelet short of memory would evict.
+ * One call allocates and fills a whole run. That takes half the time of process_vm_writev, which clears and maps each
+ * page first (330 ms per GiB instead of 600). The pages are charged to QEMU's cgroup. Writing to the backing file is as
+ * fast but charges the writer, so the agent's pod would account for every standby's memory and be evicted first under
+ * memory pressure.
  */
 import { constants } from "node:os";
 import { readErrno } from "./libc.ts";
@@ -23,8 +23,8 @@ export class PageFill {
   }
 
   /**
-   * Makes pages of `source` from byte `at` of `block` on. Returns how many bytes were taken: fewer than there are when a page was
-   * there already, and always 0 where the kernel refuses. The rest has to be written in the ordinary way.
+   * Populates pages from `source`, starting at byte `at` of `block`. Returns the bytes copied, which stop at the first
+   * present page and are 0 if the kernel refuses. The caller writes the rest normally.
    */
   fill(block: RamBlock, at: number, source: Uint8Array): number {
     if (this.#isRefused || !this.#register(block)) {

@@ -31,7 +31,7 @@ export class PageRuns {
     this.pageCount = 0;
   }
 
-  /** Adds a run behind all others; one that touches the last run prolongs it. */
+  /** Appends a run, merging it with the last one if they are adjacent. */
   add(start: number, count: number): void {
     if (count === 0) {
       return;
@@ -40,7 +40,7 @@ export class PageRuns {
     const end = last < 0 ? 0 : this.start(last) + this.count(last);
     if (start < end) {
       // No assert here: its message would be built for every page that is added.
-      throw new AssertionFailed(`run at page ${start} was added behind page ${end}`);
+      throw new AssertionFailed(`run at page ${start} was added after page ${end}`);
     }
     this.pageCount += count;
     if (last >= 0 && start === end) {
@@ -63,7 +63,7 @@ export class PageRuns {
     return this.counts[run] as number;
   }
 
-  /** Starts and counts of the runs in use: views, good until the next change. */
+  /** Starts and counts of the runs in use: views, valid until the next change. */
   table(): { readonly starts: Uint32Array; readonly counts: Uint32Array } {
     return { starts: this.starts.subarray(0, this.length), counts: this.counts.subarray(0, this.length) };
   }
@@ -126,13 +126,13 @@ export function subtract(a: PageRuns, b: PageRuns, target: PageRuns): void {
 }
 
 /**
- * A bitset over all pages of a guest. How many are in it is known at any time, and walking it takes no time for parts where none
- * is: a guest of 256 GiB has 2 million words, and one of its epochs is put together while it stands still.
+ * A bitset of a VM's pages. It tracks its size, and iteration skips empty groups, because a 256 GiB VM has 2 million
+ * words and an epoch is assembled while it is paused.
  */
 export class PageSet {
   readonly pageCount: number;
   readonly #words: Uint32Array;
-  /** How many words of each group of GROUP_WORDS are not 0. */
+  /** The number of nonzero words in each group. */
   readonly #used: Uint16Array;
   #size = 0;
 
@@ -192,7 +192,7 @@ export class PageSet {
   }
 
   /**
-   * Fills `target` with the pages from `from` on, at most `limit` of them, and returns where to go on: `pageCount` at the end.
+   * Fills `target` with the pages from `from` on, at most `limit` of them, and returns the next start: `pageCount` at the end.
    * A bulk copy uses `from` and `limit` to walk the set in portions.
    */
   toRuns(target: PageRuns, from = 0, limit = Number.POSITIVE_INFINITY): number {
@@ -211,7 +211,7 @@ export class PageSet {
     return page;
   }
 
-  /** The first page at or behind `page` whose bit is `wanted`, or pageCount. */
+  /** The first page at or after `page` whose bit is `wanted`, or pageCount. */
   #next(page: number, wanted: boolean): number {
     const skip = wanted ? 0 : 0xffff_ffff;
     let at = page;

@@ -1,5 +1,5 @@
 /**
- * PAGEMAP_SCAN: which pages of a process are of a kind, and protecting those from writes in the same step. Linux 6.7 and later.
+ * PAGEMAP_SCAN: finds a process's pages by category, and can write-protect them atomically. Linux 6.7 and later.
  *
  * struct pm_scan_arg (96 bytes, u64 each): size, flags, start, end, walk_end, vec, vec_len, max_pages, category_inverted,
  * category_mask, category_anyof_mask, return_mask. It fills vec with {start, end, categories}.
@@ -15,7 +15,7 @@ const U32 = 0x1_0000_0000;
 
 /** One kind of PAGEMAP_SCAN, with its argument and the ranges that it finds. */
 export class PagemapScan {
-  /** Where the last run ended: short of its end when there was no room for more ranges. */
+  /** The address at which the last run stopped: before its end if the result vector was full. */
   walkedTo = 0;
   readonly #ranges: Uint32Array;
   readonly #rangesMax: number;
@@ -39,15 +39,14 @@ export class PagemapScan {
     const count = check(ioctl(pagemap, PAGEMAP_SCAN, this.#argument), "PAGEMAP_SCAN", "use another tracker");
     this.walkedTo = this.#findEnd(count, to);
     if (this.walkedTo <= from) {
-      throw new Error("PAGEMAP_SCAN does not get ahead, as with pages of 1 GiB: use another tracker");
+      throw new Error("PAGEMAP_SCAN makes no progress, as with pages of 1 GiB: use another tracker");
     }
     return count;
   }
 
   /**
-   * Returns where the walk ended. The kernel gathers 512 ranges at a time and reports where it last ran out of room for
-   * them, even when it went on to the end after that. Trusting that address would scan pages again that were already
-   * found.
+   * Returns the end of the walk. The kernel collects 512 ranges at a time and reports where that buffer last filled up,
+   * even if it then continued to the end. Trusting that address would rescan pages.
    */
   #findEnd(count: number, to: number): number {
     if (count < this.#rangesMax) {

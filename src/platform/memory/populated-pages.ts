@@ -1,10 +1,10 @@
 /**
- * The pages of a guest that may hold something else than zeros, without touching the others: a first copy must not turn a guest of
- * 64 GiB that uses 2 into one that uses 64.
+ * Lists a VM's populated pages without touching the others: an initial sync must not make a 64 GiB VM that uses 2 GiB
+ * allocate all 64.
  *
- * Shared memory is listed in units. To find the end of what was touched the kernel walks all of it, 10 ms and more for a GiB and
- * without a stop; to find the next touched page it walks nothing. So one call for each unit tells all, and the untouched pages beside
- * a touched one are read as zeros (bulk-copy.ts).
+ * Shared memory is listed in units. SEEK_HOLE walks all populated pages, at 10 ms or more per GiB without interruption,
+ * while SEEK_DATA is cheap. So there is one SEEK_DATA per unit, and the untouched pages of a populated unit are read as
+ * zeros (bulk-copy.ts).
  */
 import { closeSync, openSync, readSync } from "node:fs";
 import { type Backing, type BackingFile } from "./backing-file.ts";
@@ -21,7 +21,7 @@ const CHUNKS_PER_STEP = 4;
 /** Bits 63 and 62 of a pagemap entry, seen in the upper half. */
 const PRESENT = 0x8000_0000;
 const SWAPPED = 0x4000_0000;
-/** Swap type (low 5 bits) of what is no swap at all but the mark of write protection on an untouched page. */
+/** The swap type (low 5 bits) of a write-protection marker on an untouched page. */
 const MARKER_TYPE = 31;
 
 /** Adds the possibly non-zero pages of `block` to `runs`. */

@@ -1,5 +1,5 @@
 /**
- * The same against a real QEMU: its RAM blocks, its monitor, its taps. The guest is a boot sector that writes to 112
+ * Tests against a real QEMU: its RAM blocks, its monitor, its taps. The guest is a boot sector that writes to 112
  * pages for ever; packets are the ones QEMU itself sends to announce a guest. Tap and QEMU live in a network namespace without
  * a name, which ends with them.
  */
@@ -219,7 +219,7 @@ test("packets of QEMU are held and released through its tap", async () => {
 });
 
 describe("quiet checkpoints", () => {
-  test("STOP and RESUME of one are kept from another monitor, as libvirt's is, and only they", async () => {
+  test("hide only their own STOP and RESUME from other monitors, such as libvirt's", async () => {
     const other = await Qmp.open(join(directory, "other-qmp"));
     try {
       shim.setQuiet(true);
@@ -239,7 +239,7 @@ describe("quiet checkpoints", () => {
     }
   });
 
-  test("a stop that whoever asked for it gets an answer to is not kept from him", async () => {
+  test("do not hide the STOP that a monitor command causes", async () => {
     const other = await Qmp.open(join(directory, "other-qmp"));
     try {
       shim.setQuiet(true);

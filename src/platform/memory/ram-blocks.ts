@@ -4,8 +4,8 @@
  * Both sides of a pair lay the same blocks end to end in the same order; a global page number means the same page on both, while
  * the addresses differ.
  *
- * QEMU 7.2 does not tell the host address of a block (`info ramblock` has no HVA column yet), so {@link planRamBlocks} finds it:
- * QEMU maps blocks in the order in which it gives out ram_addr_t offsets, and the shim noted the mappings in that order, so the
+ * QEMU 7.2 does not report the host address of a block (`info ramblock` has no HVA column), so {@link planRamBlocks} finds it:
+ * QEMU maps blocks in the order in which it assigns ram_addr_t offsets, and the shim records the mappings in that order, so the
  * n-th block of some size is the n-th mapping of that size.
  */
 import { Failure } from "../../lib/failure.ts";
@@ -19,7 +19,7 @@ export class RamBlockFailure extends Failure<
 
 /** A block as QEMU's `info ramblock` describes it; `offset` is its ram_addr_t, `bytes` the total size. */
 export type ListedBlock = { readonly name: string; readonly offset: number; readonly bytes: number };
-/** A mapping QEMU made for guest memory, as noted by the shim, oldest first. */
+/** A mapping of guest memory, as recorded by the shim. */
 export type NotedMapping = {
   readonly address: bigint;
   readonly bytes: number;
@@ -55,7 +55,7 @@ export function planLayout(blocks: readonly PlacedBlock[]): readonly RamBlock[] 
   });
 }
 
-/** Finds the host address of every block, in the order of `wanted`'s offsets. Sizes are rounded up to pages as QEMU does. */
+/** Finds the host address of every block, in offset order. Sizes are rounded up to pages as QEMU does. */
 export function planRamBlocks(
   listed: readonly ListedBlock[],
   mappings: readonly NotedMapping[],
@@ -70,7 +70,7 @@ export function planRamBlocks(
       if (mapping === undefined) {
         throw new RamBlockFailure(
           { code: "RamBlockNotFound", block: block.name },
-          `no mapping of ${bytes} bytes was noted for RAM block ${block.name}: start QEMU with the twinrun shim preloaded`,
+          `no mapping of ${bytes} bytes was recorded for RAM block ${block.name}: start QEMU with the twinrun shim preloaded`,
         );
       }
       return { name: block.name, bytes, address: mapping.address };

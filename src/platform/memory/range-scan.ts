@@ -1,17 +1,17 @@
 /**
- * Finds the written pages in a range of a guest's memory and protects them again.
+ * Finds the dirty pages in a range of guest memory and write-protects them again.
  *
- * One system call can do both, and does under emulation. But it makes KVM forget the whole range that it is given: after each
- * checkpoint the guest would leave for the host at its first touch of every page, read or written. So with KVM a scan looks first
- * and protects then, a few pages a call.
+ * Under emulation, one system call does both. Under KVM that call invalidates the whole range, so after each checkpoint
+ * the first access to every page would cause a VM exit. So with KVM the scan finds the pages first, and then protects a
+ * few per call.
  */
 import { type PageRuns } from "./page-runs.ts";
 import { CHECK_WPASYNC, PAGE_IS_WRITTEN, PagemapScan, WP_MATCHING_AND_CHECK_WPASYNC } from "./pagemap-scan.ts";
 import { PAGE_BYTES, type RamBlock } from "./ram-blocks.ts";
 
 /**
- * Written pages that are at most this far apart are protected in one call, because a call costs about as much as making
- * KVM forget the pages between them.
+ * Dirty pages at most this far apart are protected in one call, because a call costs about as much as invalidating the
+ * pages between them.
  */
 const GAP_BYTES = 8 * PAGE_BYTES;
 
@@ -25,7 +25,7 @@ export class RangeScan {
   constructor(pagemap: number, isEmulated: boolean) {
     this.#pagemap = pagemap;
     this.#isEmulated = isEmulated;
-    // The kernel allocates room for the ranges at each call, so many small calls ask for little.
+    // The kernel allocates a range buffer for each call, so frequent small calls use a small one.
     this.#protected = new PagemapScan(WP_MATCHING_AND_CHECK_WPASYNC, PAGE_IS_WRITTEN, isEmulated ? 512 : 64);
   }
 

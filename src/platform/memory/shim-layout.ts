@@ -1,5 +1,5 @@
 /**
- * The shared memory of the preload shim, as laid out by `struct shared` in shim/shim.h: places of the 32-bit words and the
+ * The shared memory of the preload shim, as laid out by `struct shared` in shim/shim.h: indices of the 32-bit words and the
  * meaning of their values. Both files change together, with SHIM_VERSION.
  *
  * This file imports nothing, because the agent loads it too, and makes no foreign calls.
@@ -44,7 +44,7 @@ export const OUTPUT_SINCE_OFFSET = 88;
 export const PACKETS_SENT_OFFSET = 96;
 export const STATE_TAKEN_AT_OFFSET = 144;
 
-/** Whether the guest's clocks go on through checkpoints. An older shim does not handle clocks and leaves `unknown`. */
+/** Clock compensation across checkpoints: active ("kept") or unavailable ("loses"). An older shim leaves "unknown". */
 export const CLOCKS = ["unknown", "kept", "loses"] as const;
 export type ClockKeeping = (typeof CLOCKS)[number];
 
@@ -60,11 +60,11 @@ export const SLOW_SAVING_REASONS = [
 export const MODES = ["open", "held", "closed", "leased"] as const;
 export type GateMode = (typeof MODES)[number];
 
-/** Whether engines let the guest run. If no engine has said so yet, the guest may go on. */
+/** The engine's permission for the VM to run. Until an engine sets it, the VM may run. */
 export const MAY_RUN = { unknown: 0, no: 1, yes: 2 } as const;
 
 export const LOCK = { free: 0, qemu: 1, engine: 2 } as const;
-/** Length of a record that only says "go on at the start of the ring". */
+/** The record length that means "wrap to the start of the ring". */
 export const SKIP = 0xffff_ffff;
 export const RECORD_HEADER_BYTES = 8;
 

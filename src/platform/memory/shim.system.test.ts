@@ -47,7 +47,7 @@ afterAll(async () => {
 const event = (name: string, more = ""): string =>
   `{"timestamp": {"seconds": 1795485600, "microseconds": 123456}, "event": "${name}"${more}}\r\n`;
 
-/** What arrives at the monitor of the lines QEMU sends, each by one call. */
+/** Has QEMU send each line with one call, and returns what the monitor receives. */
 async function arriving(lines: readonly string[]): Promise<string> {
   let text = "";
   monitor.on("data", (bytes: Buffer) => (text += bytes.toString()));
@@ -71,7 +71,7 @@ async function openChannel(name: string): Promise<Socket> {
   return libvirt;
 }
 
-/** What QEMU reads of it, and gives to the guest. */
+/** Sends the text, and returns what QEMU reads and forwards to the guest. */
 async function readAfter(libvirt: Socket, text: string): Promise<string | null> {
   await new Promise((resolve) => libvirt.write(text, resolve));
   return (await guest.ask({ tag: "readChannel" }, "read")).text;
@@ -100,7 +100,7 @@ describe("quiet checkpoints", () => {
     ["a STOP before the checkpoint, which then causes none", [event("STOP"), '{"return": {}}\r\n']],
     ["a STOP after the checkpoint's RESUME", [event("STOP"), event("RESUME"), event("STOP"), '{"return": {}}\r\n']],
     ["a RESUME of a guest that was not stopped by us", [event("RESUME"), '{"return": {}}\r\n']],
-  ])("what others caused meanwhile arrives before their answer: %s", async (_, lines) => {
+  ])("events caused by other clients arrive before their response: %s", async (_, lines) => {
     shim.setQuiet(true);
     expect(await arriving(lines)).toBe(lines.slice(-2).join(""));
   });
@@ -112,7 +112,7 @@ describe("quiet checkpoints", () => {
     expect(await arriving([])).toBe("");
   });
 
-  test("and is nothing to who connects by the same descriptor later", async () => {
+  test("a buffered STOP is not sent to a new client that reuses the descriptor", async () => {
     const greeting = '{"QMP": {"version": {}}}\r\n';
     shim.setQuiet(true);
     expect(await arriving([event("STOP"), greeting])).toBe(greeting);
@@ -135,13 +135,13 @@ describe("quiet checkpoints", () => {
     expect(shim.quietedEvents).toBe(before);
   });
 
-  test("an engine that closes the shim leaves the monitor loud", async () => {
+  test("closing the shim disables the event filter", async () => {
     shim.setQuiet(true);
     shim.close();
     expect(await arriving(pair)).toBe(pair.join(""));
   });
 
-  test("an engine that died while quiet is made up for by the next", async () => {
+  test("the next engine disables the filter that a crashed engine left on", async () => {
     shim.close();
     guest.applyWord(WORD.quiet, 1);
     expect(await arriving(pair)).toBe("");
@@ -152,11 +152,11 @@ describe("quiet checkpoints", () => {
 
 describe("the agent's channel", () => {
   const shutdown = '{"execute":"guest-shutdown","arguments":{"mode":"powerdown"}}\n';
-  test("lets a shutdown through as long as nobody minds", async () => {
+  test("passes a shutdown by default", async () => {
     expect(await readAfter(await openChannel("org.qemu.guest_agent.0"), shutdown)).toBe(shutdown);
   });
 
-  test("answers a shutdown in the guest's place while only the button is to be pressed", async () => {
+  test("rejects a shutdown while only the power button is allowed", async () => {
     const libvirt = await openChannel("org.qemu.guest_agent.0");
     shim.setButtonOnly(true);
     const answered = once(libvirt, "data") as Promise<[Buffer]>;
@@ -164,7 +164,7 @@ describe("the agent's channel", () => {
     const [answer] = await answered;
     expect(answer.toString()).toMatch(/^[^\n]*\n$/);
     expect(JSON.parse(answer.toString())).toMatchObject({ error: { class: "GenericError" } });
-    // What comes next is the guest's again.
+    // The next command reaches the guest.
     expect(await readAfter(libvirt, '{"execute":"guest-sync","arguments":{"id":1}}\n')).toContain("guest-sync");
   });
 
@@ -179,13 +179,13 @@ describe("the agent's channel", () => {
     expect(await readAfter(libvirt, line)).toBe(line);
   });
 
-  test("what comes on another channel is not the agent's", async () => {
+  test("does not filter other channels", async () => {
     const console = await openChannel("virt-serial0");
     shim.setButtonOnly(true);
     expect(await readAfter(console, shutdown)).toBe(shutdown);
   });
 
-  test("an engine that is gone leaves the agent to libvirt", async () => {
+  test("is not filtered after the engine has exited", async () => {
     const libvirt = await openChannel("org.qemu.guest_agent.0");
     shim.setButtonOnly(true);
     shim.close();
@@ -193,14 +193,14 @@ describe("the agent's channel", () => {
   });
 });
 
-describe("a guest that has to stand still", () => {
+describe("a VM that must stay paused", () => {
   const cont = '{"execute":"cont","id":"libvirt-12"}\r\n';
 
   afterEach(() => {
     shim.setMayRun(true);
   });
 
-  test("[shim-refuses-cont] libvirt's cont is refused in QEMU's place, by its id, and what follows is QEMU's again", async () => {
+  test("[shim-refuses-cont] libvirt's cont is rejected with its id, and later commands reach QEMU", async () => {
     const libvirt = await openChannel("monitor");
     shim.setMayRun(false);
     const answered = once(libvirt, "data") as Promise<[Buffer]>;
@@ -222,7 +222,7 @@ describe("a guest that has to stand still", () => {
     expect(await readAfter(libvirt, line)).toBe(line);
   });
 
-  test("that outlives the engine, until the next one lets the guest go on", async () => {
+  test("stays blocked after the engine exits, until the next engine allows it to run", async () => {
     const libvirt = await openChannel("monitor");
     shim.setMayRun(false);
     shim.close();
@@ -296,7 +296,7 @@ describe("mappings", () => {
     expect(shim.slowSavingReason).toEqual(textWith());
   });
 
-  test("a program whose clocks cannot be kept says so, and one that an older shim is in says nothing", async () => {
+  test("reports that clock compensation is unavailable, or unknown with an older shim", async () => {
     await guest.ask({ tag: "map", bytes: 65536, shared: true }, "mapped");
     expect(shim.clock).toBe("loses");
     guest.applyWord(WORD.clock, 0);

@@ -1,5 +1,5 @@
 /**
- * The engine's side of the preload shim inside of QEMU (shim/shim.c): finds it, duplicates its descriptors, reads its tables.
+ * Client of the preload shim in QEMU (shim/shim.c): finds it, duplicates its descriptors, reads its tables.
  *
  * One engine at a time: the shim's memory is locked (flock) for as long as it is open here, and the lock goes with the process.
  * Two engines that release the same held packets would send them twice.
@@ -35,30 +35,30 @@ export interface Shim {
   readonly userfaultError: number;
   /** While on, QEMU's monitors do not see STOP and RESUME events; also those of this engine. */
   setQuiet(on: boolean): void;
-  /** While on, libvirt shuts the guest down by its power button, which QEMU tells of, and never through the agent in the guest. */
+  /** While on, libvirt must shut the VM down with the power button, which QEMU reports, instead of the guest agent. */
   setButtonOnly(on: boolean): void;
-  /** While on, a stop of the guest is this engine's own: its clocks go on as if there had been none, however long it lasts. */
+  /** While on, a pause counts as the engine's own, and the guest's clocks are compensated for it. */
   setOwnStop(on: boolean): void;
-  /** Whether such a stop was under way when the engine before this one died. */
+  /** True if the previous engine died during such a pause. */
   readonly wasStopping: boolean;
   /**
-   * Sets when the state that is about to be loaded was taken, in ms of {@link monotonicMs}. The time that has passed
-   * since is added to the guest's clocks when it goes on.
+   * Sets the capture time, in ms of {@link monotonicMs}, of the state that is about to be loaded. The elapsed time is
+   * added to the guest's clocks when it resumes.
    */
   setStateTakenAt(atMs: number): void;
-  /** Whether a checkpoint costs the guest's clocks nothing. Decided when the guest first runs. */
+  /** The state of clock compensation, determined when the VM first runs. */
   readonly clock: layout.ClockKeeping;
   /** Why QEMU saves unused virtio queues field by field; undefined if it does not. Valid once the monitor responds. */
   readonly slowSavingReason: string | undefined;
-  /** Whether the last engine that said so lets the guest run; undefined while none has. */
+  /** The value last set by any engine; undefined if never set. */
   readonly mayRun: boolean | undefined;
   /** The setting outlives the engine. While the guest may not run, libvirt's `cont` is refused; the engine's is not. */
   setMayRun(may: boolean): void;
   /** Changes when QEMU maps one more block than it ever had: memory, or a device with memory of its own, is plugged in. */
   readonly mappingsCount: number;
-  /** Events swallowed so far. */
+  /** The number of suppressed events. */
   readonly quietedEvents: number;
-  /** Leaves mode and ring as they are: what is held stays held. */
+  /** Leaves the mode and the buffered packets unchanged. */
   close(): void;
 }
 
@@ -74,7 +74,7 @@ export function openShim(pid: number): Shim {
     if (flock(fd, LOCK_EX_NB) !== 0) {
       throw new ShimFailure(
         { code: "ShimInUse", pid },
-        `another engine holds the output gate of QEMU ${pid}: let it end before starting a new one`,
+        `another engine holds the output gate of QEMU ${pid}: wait for it to exit before starting a new one`,
       );
     }
     const { ringOffset, ringBytes } = readGeometry(pid, fd);
@@ -247,7 +247,7 @@ function openUserfaultfd(pidfd: number, words: Int32Array, opened: DisposableSta
   return fd;
 }
 
-/** The version decides how the rest is read, so it is looked at through a mapping of the first words only. */
+/** The version decides how the rest is read, so it is read through a mapping of the first words only. */
 function readGeometry(pid: number, fd: number): { ringOffset: number; ringBytes: number } {
   const header = openMapping(fd, layout.MAPPINGS_OFFSET);
   const words = new Int32Array(header.bytes);
@@ -259,7 +259,7 @@ function readGeometry(pid: number, fd: number): { ringOffset: number; ringBytes:
     const wanted = layout.SHIM_VERSION;
     throw new ShimFailure(
       { code: "ShimVersionMismatch", pid, found, wanted },
-      `QEMU ${pid} has version ${found} of the twinrun shim loaded and this engine speaks ${wanted}: restart the guest with the shim of this release`,
+      `QEMU ${pid} has version ${found} of the twinrun shim loaded and this engine requires ${wanted}: restart the VM with the shim of this release`,
     );
   }
   return geometry;
@@ -270,7 +270,7 @@ function readMappings(pid: number, memory: ArrayBuffer): readonly NotedMapping[]
   if ((words[WORD.mappingsLost] as number) > 0) {
     throw new ShimFailure(
       { code: "ShimMappingsLost", pid },
-      `QEMU ${pid} has more RAM blocks than the shim can note: reduce its memory devices`,
+      `QEMU ${pid} has more RAM blocks than the shim can record: reduce its memory devices`,
     );
   }
   const view = new DataView(memory);

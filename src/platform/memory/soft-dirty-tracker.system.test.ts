@@ -1,5 +1,5 @@
 /**
- * Few kernels have soft-dirty bits, so the tracker is shown a directory that looks like theirs; where the kernel has them,
+ * Few kernels have soft-dirty bits, so the tracker gets a fake /proc directory; where the kernel has them,
  * guest-memory.system.test.ts runs against the real thing as well.
  */
 import { afterEach, beforeEach, expect, test } from "@jest/globals";

@@ -42,7 +42,7 @@ test("a hole reads as zeros and holds no data", () => {
   expect(part.every((byte) => byte === 0)).toBe(true);
 });
 
-test("what cannot tell counts as data", () => {
+test("a file that cannot report holes counts as data", () => {
   const tun = openSync("/dev/zero", "r");
   expect(findData(tun, 0, 4096)).toBe(0);
   expect(() => {

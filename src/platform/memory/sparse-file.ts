@@ -1,8 +1,8 @@
 /**
- * Holes of disk images and of guest memory files: which parts hold data, and giving parts back.
+ * Sparse file helpers for disk images and guest memory: finding data and punching holes.
  *
- * A file system that does not know holes reports everything as data, so the answers are always safe to copy by. So does a block
- * device: it answers EINVAL to the question and counts as data throughout.
+ * A file system without holes reports everything as data, so a copy based on the results is always complete. A block
+ * device returns EINVAL and also counts as all data.
  */
 import { constants } from "node:os";
 import { check, fallocate, lseek, readErrno } from "./libc.ts";
@@ -10,8 +10,8 @@ import { check, fallocate, lseek, readErrno } from "./libc.ts";
 const SEEK_DATA = 3;
 
 /**
- * Where the first byte of [from, to) lies that may be something else than zero; undefined when all are zero. Moves the descriptor's
- * file position. There is no function for the end of the data on purpose: the kernel walks all of it to tell, however much that is.
+ * Returns the first offset in [from, to) that may be nonzero, if any. Moves the file position. There is deliberately no
+ * SEEK_HOLE counterpart, because the kernel walks all the data for it.
  */
 export function findData(fd: number, from: number, to: number): number | undefined {
   // SAFETY: integers only.
@@ -19,10 +19,10 @@ export function findData(fd: number, from: number, to: number): number | undefin
   if (data < 0) {
     return readErrno() === constants.errno.ENXIO ? undefined : from;
   }
-  return data < to ? Math.max(data, from) : undefined; // Some devices answer 0 to every question.
+  return data < to ? Math.max(data, from) : undefined; // Some devices always return 0.
 }
 
-/** Makes [offset, offset + length) zeros that take no room. Throws where the file system or device cannot. */
+/** Deallocates [offset, offset + length), which then reads as zeros. Throws if unsupported. */
 export function applyHole(fd: number, offset: number, length: number): void {
   const KEEP_SIZE_AND_PUNCH_HOLE = 3;
   // SAFETY: integers only.

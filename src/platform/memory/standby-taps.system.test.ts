@@ -23,7 +23,7 @@ const sendToGuest = (count: number): void => {
   runBeside(`for n in {1..${count}}; do echo $n > /dev/udp/10.9.0.2/9; done`);
 };
 
-test("what came in is thrown away, on a tap that is full too, and what comes then is there", () => {
+test("discards queued packets, also from a full tap, and later packets arrive", () => {
   const taps = StandbyTaps.open(guest.pid);
   taps.discard();
   sendToGuest(1_200);
@@ -42,7 +42,7 @@ test("a process without taps has nothing to throw away", () => {
   taps.close();
 });
 
-test("announced on a tap by its descriptor or its name, switches look for the card's address there; without a tap nowhere", () => {
+test("switches learn a NIC's MAC from an announcement on its tap, found by descriptor or name", () => {
   const taps = StandbyTaps.open(guest.pid);
   runBeside("ip link add br0 type bridge; ip link set br0 up; ip link set tap0 master br0");
   const learned = (): string =>

@@ -1,14 +1,14 @@
 /**
- * The taps of a QEMU that does not run its guest yet: what comes in there, and telling switches that the guest is there.
+ * Taps of a standby's QEMU: discarding queued packets and announcing the VM's MAC addresses.
  *
- * Such a QEMU takes nothing from its taps, so they fill up: with broadcasts of hours, and then with nothing, for a full tap drops
- * what is new. Discarded again and again for as long as the other side runs the guest, what is left at a takeover are the last
- * moments: what switches sent here since the other side fell silent. A client's retransmission is answered at once then, instead
- * of after its next one, which can be most of a second away (a timeout that doubles: RFC 6298, 5.5).
+ * A paused QEMU does not read its taps, so they fill with old broadcasts and then drop new packets. They are drained
+ * repeatedly while the primary runs, so at a failover they hold only what arrived since the primary went silent. A
+ * client's retransmission is then answered immediately instead of after the next one, which can be almost a second away
+ * (exponential backoff: RFC 6298, 5.5).
  *
- * Switches, the bridge of this very host among them, do so only once they have learned that the guest's addresses are here. QEMU
- * cannot tell them: it sends no packet before its guest runs. So the announcement is written past it, as the RARP packet that
- * QEMU itself sends after a migration (net/announce.c).
+ * Switches, including this host's bridge, forward packets here only after they have learned the VM's addresses. QEMU
+ * sends nothing while paused, so the announcement is written directly to the tap. It is the RARP packet that QEMU sends
+ * after a migration (net/announce.c).
  */
 import { closeSync, fstatSync, readdirSync, readSync, statSync, writeSync } from "node:fs";
 import { ioctl, openDuplicate, openPidfd } from "./libc.ts";
@@ -30,7 +30,7 @@ const PACKET_BYTES_MAX = 65_536 + 64;
 const PACKETS_MAX = 2_000;
 const ETHERNET_BYTES_MIN = 60;
 
-/** A card of the guest and the tap it is behind, which is known by QEMU's descriptor or by the name of its interface. */
+/** A NIC and its tap, identified by QEMU's descriptor or by interface name. */
 export type AnnouncedCard = {
   readonly mac: string | undefined;
   readonly fd: number | undefined;
@@ -73,7 +73,7 @@ export class StandbyTaps {
     return this.#taps.reduce((count, { fd }) => count + this.#discardOf(fd), 0);
   }
 
-  /** Tells switches that these cards' addresses are here. Returns how many were announced: some cards have no tap. */
+  /** Announces the NICs' addresses to switches. Returns the number announced, because some NICs have no tap. */
   announce(cards: readonly AnnouncedCard[]): number {
     return cards.filter((card) => this.#announce(card)).length;
   }
@@ -109,7 +109,7 @@ export class StandbyTaps {
   }
 }
 
-/** Undefined if QEMU's descriptor is no tap. The duplicate is checked, because QEMU can reuse the number at any time. */
+/** Undefined if QEMU's descriptor is not a tap. The duplicate is checked, because QEMU can reuse the number at any time. */
 export function duplicateTap(pidfd: number, fdInQemu: number): number | undefined {
   const fd = openDuplicate(pidfd, fdInQemu);
   const stats = fstatSync(fd);
@@ -141,7 +141,7 @@ function openTap(fdInQemu: number, fd: number): Tap {
   return { fd, fdInQemu, interfaceName, headerBytes: hasHeader ? (headerBytes[0] ?? 0) : 0 };
 }
 
-/** Builds a broadcast reverse ARP request (RFC 903) in which the card asks for its own address. */
+/** Builds a broadcast reverse ARP request (RFC 903) in which the NIC asks for its own address. */
 function encodeAnnouncement(mac: string): Buffer {
   const address = Buffer.from(mac.replaceAll(":", ""), "hex");
   const frame = Buffer.alloc(ETHERNET_BYTES_MIN);

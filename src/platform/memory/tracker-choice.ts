@@ -21,7 +21,7 @@ export type TrackerOptions = {
   readonly shim?: { readonly userfaultfd: number; readonly mappings?: readonly NotedMapping[] } | undefined;
   /** QEMU emulates the CPUs, and does not use KVM. */
   readonly isEmulated?: boolean | undefined;
-  /** How the kernel treats huge pages. Defaults to the rules of this machine. */
+  /** The kernel's huge page behavior. Defaults to that of this host. */
   readonly hugePages?: HugePageRules;
 };
 

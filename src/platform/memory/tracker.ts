@@ -1,5 +1,5 @@
 /**
- * Finds the pages a guest has written since it was last asked. tracker-choice.ts selects the method.
+ * Dirty page tracker interface. tracker-choice.ts selects the method.
  *
  * Contract of a scan: it adds every page written since the last scan (it may add more) and starts watching those again. While
  * the guest runs, a page written during the scan is in this scan or in the next one, never in none.
@@ -17,9 +17,9 @@ export interface Tracker {
    * gets a turn in between.
    */
   start(): Generator<undefined, void>;
-  /** `guest` says whether it may write meanwhile: the slower methods need to know. */
+  /** The slower methods need to know from `guest` whether the VM may write during the scan. */
   scan(runs: PageRuns, guest: GuestActivity): void;
-  /** Scans a running guest in steps. Only methods that can scan bit by bit have it. */
+  /** Scans a running guest in steps. Only methods that can scan incrementally have it. */
   scanInSteps?(runs: PageRuns): Steps;
   /**
    * Reads pages as they were at their last scan, if the method keeps them. The comparison method has to: if it sent

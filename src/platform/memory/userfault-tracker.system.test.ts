@@ -64,7 +64,7 @@ test("finds every page written, in all blocks and at their edges, and protects i
   expect(scan()).toEqual([700]);
 });
 
-test.each([false, true])("finds more runs of pages than one call has room for; emulated: %s", async (isEmulated) => {
+test.each([false, true])("finds more runs of pages than one call can return; emulated: %s", async (isEmulated) => {
   open(isEmulated);
   for (const count of [63, 64, 65, 511, 512, 513, 1024, PAGES]) {
     const pages = Array.from({ length: count }, (_, index) => 2 * index + 1);
@@ -76,7 +76,7 @@ test.each([false, true])("finds more runs of pages than one call has room for; e
   }
 });
 
-test("a scan between the steps of another finds what that one has not come to", async () => {
+test("a scan between the steps of another finds what that one has not reached", async () => {
   open();
   await write([5, PAGES + 5]);
   const slow = new PageRuns();

@@ -16,9 +16,9 @@ import { RangeScan } from "./range-scan.ts";
 import { type Tracker } from "./tracker.ts";
 import { watchMemory } from "./userfaultfd.ts";
 
-/** How much memory one step of the start covers. Protecting it for the first time takes about 15 ms. */
+/** Bytes per startup step. Protecting it for the first time takes about 15 ms. */
 const STEP_BYTES = 2 ** 30;
-/** How much memory one step of a scan covers. It takes 3 ms, and 2 µs more for each written page. */
+/** Bytes per scan step. It takes 3 ms, and 2 µs more for each written page. */
 const SCAN_STEP_BYTES = 4 * 2 ** 30;
 
 export class UserfaultTracker implements Tracker {

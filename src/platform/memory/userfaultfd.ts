@@ -1,4 +1,4 @@
-/** What linux/userfaultfd.h offers: a descriptor that watches memory of a process, and fills pages that nobody has touched. */
+/** userfaultfd bindings (linux/userfaultfd.h): registering memory and populating untouched pages. */
 import { closeSync } from "node:fs";
 import { addressOf, createUserfaultfd, ioctl } from "./libc.ts";
 
@@ -27,19 +27,19 @@ export function watchMemory(userfaultfd: number, address: number | bigint, bytes
   return ioctl(userfaultfd, UFFDIO_REGISTER, order);
 }
 
-/** One struct uffdio_copy, used again and again. */
+/** A reusable struct uffdio_copy. */
 export class PageCopyOrder {
   /** dst, src, len, mode, copy. */
   readonly #order = new BigUint64Array(new ArrayBuffer(40));
 
-  /** Makes pages of `source`, from `address` on, where there are none. Returns 0, or -1 with errno; see {@link takenBytes}. */
+  /** Populates missing pages at `address` from `source`. Returns 0, or -1 with errno; see {@link takenBytes}. */
   carryOut(userfaultfd: number, address: number, source: Uint8Array): number {
     // SAFETY: `source` is an argument and so alive until this returns; the kernel reads its bytes and no more.
     this.#order.set([BigInt(address), addressOf(source), BigInt(source.length), 0n, 0n]);
     return ioctl(userfaultfd, UFFDIO_COPY, this.#order);
   }
 
-  /** How many bytes the kernel copied in the last call. */
+  /** The bytes that the kernel copied in the last call. */
   get takenBytes(): number {
     return Math.max(0, Number(BigInt.asIntN(64, this.#order[4] as bigint))); // Below 0 it is the error.
   }

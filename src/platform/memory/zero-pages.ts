@@ -1,5 +1,5 @@
 /**
- * Which pages of a buffer are all zero: most of a fresh guest's memory is, and such pages are sent as a number.
+ * Zero page detection. Most of a new VM's memory is zero, and such pages are sent as a number.
  *
  * A page that holds data almost always shows it within its first words, so the loop ends early; only real zero pages are
  * compared to the end, by memcmp.
