@@ -1,6 +1,6 @@
 import { type IncomingMessage } from "node:http";
 
-/** The body of a request or an answer as text; undefined as soon as it has more than `bytesMax`. Rejects if it breaks off. */
+/** Reads an HTTP body as text. Resolves to undefined as soon as it exceeds `bytesMax`, and rejects if it is truncated. */
 export function readBoundedBody(message: IncomingMessage, bytesMax: number): Promise<string | undefined> {
   return new Promise((resolve, reject) => {
     const parts: Buffer[] = [];

@@ -18,11 +18,11 @@ afterEach(() => {
 
 const material = (mark: string) => ({ certPem: `cert ${mark}`, keyPem: `key ${mark}`, caPem: `ca ${mark}` });
 
-test("nothing is there before something was put", () => {
+test("is initially empty", () => {
   expect(new CertificateDirectory(path).read()).toBeUndefined();
 });
 
-test("what was put last is there, for the next process too; one before it is kept and no more", () => {
+test("persists the latest certificate, and retains one previous generation", () => {
   const directory = new CertificateDirectory(path);
   for (const mark of ["1", "2", "3", "4"]) {
     directory.replace(material(mark));
@@ -48,7 +48,7 @@ test("a directory that lost a part counts as empty, and takes the next one", () 
   expect(directory.read()).toEqual(material("2"));
 });
 
-test("credentials take up the new certificate, key and authority together", async () => {
+test("credentials reload the certificate, key and CA together", async () => {
   const directory = new CertificateDirectory(path);
   const put = async (name: string): Promise<void> => {
     const authority = await makeAuthority(name, 86_400);

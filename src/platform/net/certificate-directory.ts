@@ -1,11 +1,11 @@
 /**
- * A directory with a certificate, its key and the authorities to trust, replaced all three at once and kept over a crash or a
+ * Certificate store. A certificate, its key and the trusted CAs are replaced atomically, and survive a crash or a
  * loss of power: `current` is a symbolic link to a directory that is never changed any more, and the link is what is replaced.
  *
  *   current -> at-0000000007/      tls.crt  tls.key (0600)  ca.crt
  *
- * Processes that read the files through the link (TlsCredentials) take the new ones up by themselves. The directory before the
- * current one is kept, for one of them may be reading it.
+ * Processes that read the files through the link (TlsCredentials) reload them automatically. The directory before the
+ * current one is kept, because one of them may be reading it.
  */
 import {
   mkdirSync,

@@ -6,7 +6,7 @@ export function writeCertificateMetrics(certificates: readonly CertificateExpiry
   const registry = new MetricsRegistry();
   const expiry = registry.gauge({
     name: "twinrun_certificate_expiration_timestamp_seconds",
-    help: "When a certificate or authority that this process depends on expires, in Unix time.",
+    help: "Expiry of a certificate or CA that this process depends on, in Unix time.",
     labelNames: ["certificate"],
   });
   for (const { name, expiresAtMs } of certificates) {

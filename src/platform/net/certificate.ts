@@ -1,4 +1,4 @@
-/** The facts about a certificate from which its renewal is decided. */
+/** X.509 certificate parsing, for renewal decisions. */
 import { createHash, createPrivateKey, X509Certificate } from "node:crypto";
 import { parsePeerIdentity, type PeerIdentity } from "./peer-identity.ts";
 import { type CertificateExpiry } from "../../lib/certificate-expiry.ts";
@@ -51,10 +51,10 @@ export function hasKey(pem: string, keyPem: string): boolean {
   }
 }
 
-/** When the first certificate of `certPem` expires, and each authority above it. Other authorities of the bundle do not matter. */
+/** The expiry of the first certificate of `certPem` and of each CA in its chain. Other CAs in the bundle are ignored. */
 export function readExpiries(certPem: string, caPem: string): CertificateExpiry[] {
   const [leaf, ...intermediates] = readCertificates(certPem);
-  // A bundle may hold an authority both before and after its renewal.
+  // A bundle may hold a CA both before and after its renewal.
   const issuers = [...intermediates, ...readCertificates(caPem)].sort(
     (one, other) => other.notAfterMs - one.notAfterMs,
   );

@@ -1,16 +1,15 @@
 /**
- * One authenticated TLS connection that carries frames both ways.
+ * Bidirectional framed connection over authenticated TLS.
  *
- * Contract: what is passed to one `send` arrives whole and in order relative to every other `send`; `sendUrgent` goes before
- * what still waits here, between two groups, never inside one (a heartbeat must not wait behind a first copy). The
- * bytes belong to the connection until `onSent` of that group. `onClosed` comes exactly once, never from inside a call of
- * ours, and no `onFrame` after it. Nothing is promised about delivery: what was sent before the end may be lost, so only
- * the peer's answer counts.
+ * Contract: the group of buffers in one `send` arrives contiguously and in order. `sendUrgent` overtakes queued groups
+ * but never splits one, so that a heartbeat does not wait behind an initial sync. The connection owns the buffers until
+ * the group's `onSent`. `onClosed` is called exactly once, asynchronously, and no `onFrame` follows it. Data sent
+ * before a close may be lost, so only the peer's response confirms delivery.
  *
- * Why an own queue in front of Node's: given many buffers Node copies the whole backlog into one, encrypts all of it in one
- * go and so holds up the event loop; given small ones each becomes a TLS record and a system call. Here small parts are
- * gathered into batches of about 256 KiB, large ones go out uncopied in slices, and two batches are under way at a time:
- * measured as fast as plain `write` of 256 KiB, with an urgent frame at most 512 KiB behind.
+ * It has its own queue because Node concatenates and encrypts its whole backlog at once, which blocks the event loop,
+ * and turns each small write into a TLS record and a system call. Here small buffers are batched to about 256 KiB,
+ * large ones are sliced without copying, and two batches are in flight. This measured as fast as plain 256 KiB writes,
+ * and an urgent frame waits behind at most 512 KiB.
  */
 import type { TLSSocket } from "node:tls";
 import { messageOf } from "../../lib/failure.ts";
@@ -21,7 +20,7 @@ import { SendQueue, type SendGroup } from "./send-queue.ts";
 import { findDescriptor } from "./socket-descriptor.ts";
 import { parseRevision } from "../../lib/alpn.ts";
 
-/** Turns the byte stream into frames; throws on the first byte that is none. See replication/core/frames.ts. */
+/** Turns the byte stream into frames; throws on invalid data. See replication/core/frames.ts. */
 export interface FrameSource<Frame> {
   push(chunk: Uint8Array): readonly Frame[];
 }
@@ -100,7 +99,7 @@ export class FrameConnection<Frame> {
   get backlogBytes(): number {
     return this.#backlogBytes;
   }
-  /** When the kernel last took something. */
+  /** The time of the last completed write. */
   get progressedAtMs(): number {
     return this.#progressedAtMs;
   }
@@ -133,7 +132,7 @@ export class FrameConnection<Frame> {
     return this.#accept({ parts, onSent }, true);
   }
 
-  /** Resolves once little enough waits here for the pipe to stay full, and also when the connection ends. */
+  /** Resolves when the backlog falls to the low-water mark, or the connection closes. */
   drained(): Promise<void> {
     if (this.#backlogBytes <= LOW_WATER_BYTES || this.#reason !== undefined) {
       return Promise.resolve();
@@ -146,7 +145,7 @@ export class FrameConnection<Frame> {
     this.#closedListeners.push(listener);
   }
 
-  /** Stops reading, and so in the end the peer's sending. Frames of the chunk at hand still come. */
+  /** Stops reading, which applies backpressure to the peer. Frames of the current chunk are still delivered. */
   pause(): void {
     this.#socket.pause();
   }
@@ -155,7 +154,7 @@ export class FrameConnection<Frame> {
     this.#socket.resume();
   }
 
-  /** Sends what waits, then ends. Calling it again changes nothing. */
+  /** Flushes the queue, then closes. Idempotent. */
   close(): void {
     if (this.#reason !== undefined || this.#isClosing) {
       return;
@@ -170,7 +169,7 @@ export class FrameConnection<Frame> {
     }
   }
 
-  /** Ends now; what waits is thrown away. */
+  /** Closes immediately and discards the queue. */
   destroy(failure?: NetFailure): void {
     this.#finish(failure === undefined ? { tag: "closedHere" } : { tag: "failed", failure });
   }
@@ -197,7 +196,7 @@ export class FrameConnection<Frame> {
 
   #refuseBytes(error: unknown): void {
     const reason = messageOf(error);
-    const says = `${this.remote.host} sent what is no frame (${reason}): both sides must run versions that fit together`;
+    const says = `${this.remote.host} sent an invalid frame (${reason}): both peers must run compatible versions`;
     this.#finish({ tag: "failed", failure: new NetFailure({ code: "BadFrame", reason }, says, { cause: error }) });
   }
 
@@ -210,7 +209,7 @@ export class FrameConnection<Frame> {
     }
     if (this.#backlogBytes > this.#backlogBytesMax) {
       const limitBytes = this.#backlogBytesMax;
-      const says = `more than ${limitBytes} bytes wait for ${this.remote.host}: the sender must wait for drained()`;
+      const says = `more than ${limitBytes} bytes are queued for ${this.remote.host}: the sender must wait for drained()`;
       this.#finish({ tag: "failed", failure: new NetFailure({ code: "BacklogExceeded", limitBytes }, says) });
       return false;
     }

@@ -1,4 +1,4 @@
-/** Lets an HTTPS server listen, with certificates that are renewed while it runs. */
+/** HTTPS listener that reloads renewed certificates. */
 import { type Server } from "node:https";
 import { type AddressInfo } from "node:net";
 import { type Endpoint } from "../../lib/endpoint.ts";

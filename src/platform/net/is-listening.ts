@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { connect, type NetConnectOpts } from "node:net";
 
-/** Whether a port or a unix socket takes a connection now. Nothing is sent or read. */
+/** Checks that a port or unix socket accepts connections. Nothing is sent or read. */
 export async function isListening(address: NetConnectOpts): Promise<boolean> {
   const socket = connect(address);
   try {

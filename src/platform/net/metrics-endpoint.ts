@@ -1,6 +1,4 @@
-/**
- * `GET /metrics` over mutual TLS: Prometheus text for monitors, and for whoever has the certificate of the process that answers.
- */
+/** Prometheus endpoint (`GET /metrics`) over mutual TLS, for monitors and for clients with the server's own identity. */
 import { createServer } from "node:https";
 import { type Endpoint } from "../../lib/endpoint.ts";
 import { METRICS_CONTENT_TYPE } from "../telemetry/metrics.ts";
@@ -22,7 +20,7 @@ export async function openFiguresEndpoint(
       const isKnown = method === "GET" && url.split("?", 1)[0] === "/metrics";
       response
         .writeHead(isKnown ? 200 : 404, { "content-type": isKnown ? METRICS_CONTENT_TYPE : "text/plain" })
-        .end(isKnown ? write() : "there is GET /metrics\n");
+        .end(isKnown ? write() : "use GET /metrics\n");
     },
   );
   server.requestTimeout = TIMEOUT_MS;

@@ -1,19 +1,19 @@
 /**
- * Everything that can go wrong between two Twinrun processes on the wire, one code per problem, each with the remedy in
- * its message. What Node and OpenSSL report is translated here and nowhere else; the original stays in `cause`.
+ * Network errors between Twinrun processes: one code per cause, with the fix in the message. Errors from Node and
+ * OpenSSL are translated only here, and the original stays in `cause`.
  */
 import { Failure, messageOf } from "../../lib/failure.ts";
 
 export type NetFailureDetail =
   /** A certificate, key or CA file cannot be read or used. */
   | { readonly code: "CertificateUnusable"; readonly path: string }
-  /** The peer showed a certificate of our CA, but not the one of whom we expected. */
+  /** The peer's certificate is from our CA, but has an unexpected identity. */
   | { readonly code: "WrongCertificate"; readonly expected: string; readonly presented: string }
-  /** The peer's certificate is not of our CA, or outside its time, or not there. */
+  /** The peer's certificate is missing, from another CA, or outside its validity period. */
   | { readonly code: "UntrustedCertificate"; readonly reason: string }
   /** The peer ended the handshake because of our certificate. */
   | { readonly code: "CertificateRefused"; readonly reason: string }
-  /** What the peer speaks is no TLS 1.3. */
+  /** The peer does not use TLS 1.3. */
   | { readonly code: "NotTls"; readonly reason: string }
   | { readonly code: "HandshakeTimedOut"; readonly afterMs: number }
   | { readonly code: "ConnectRefused"; readonly host: string; readonly port: number }
@@ -23,9 +23,9 @@ export type NetFailureDetail =
   | { readonly code: "LocalAddressMissing"; readonly host: string }
   | { readonly code: "PortTaken"; readonly host: string; readonly port: number }
   | { readonly code: "TooManyConnections"; readonly limit: number }
-  /** The peer went away without a word, before or after the handshake. */
+  /** The peer disconnected unexpectedly, before or after the handshake. */
   | { readonly code: "ConnectionLost"; readonly reason: string }
-  /** Bytes that are no frames; `cause` has the decoder's words. Closes the connection. */
+  /** An invalid frame, which closes the connection. `cause` has the decoder's error. */
   | { readonly code: "BadFrame"; readonly reason: string }
   | { readonly code: "BacklogExceeded"; readonly limitBytes: number };
 
@@ -38,7 +38,7 @@ const CODE_OF = (error: unknown): string => {
   return typeof code === "string" ? code : "";
 };
 
-/** OpenSSL's verdicts on the peer's certificate, as Node names them. */
+/** OpenSSL's certificate verification errors, by their Node codes. */
 const UNTRUSTED = new Set([
   "CERT_HAS_EXPIRED",
   "CERT_NOT_YET_VALID",
@@ -91,7 +91,7 @@ function socketFailure(code: string, error: unknown, { host, port }: Target): Ne
     case "EADDRNOTAVAIL":
       return new NetFailure(
         { code: "LocalAddressMissing", host },
-        `the address for ${host} is not on this machine: give the link's interface its localHost or correct it`,
+        `the address for ${host} is not on this host: give the link's interface its localHost or correct it`,
         options,
       );
     case "EADDRINUSE":
@@ -111,14 +111,14 @@ function tlsFailure(code: string, error: unknown, { host, port }: Target): NetFa
     return new NetFailure(
       { code: "UntrustedCertificate", reason: code },
       `the peer at ${host} port ${port} has no certificate of our CA that is valid now (${code}): ` +
-        `issue it one from the same CA, and check the clocks of both machines`,
+        `issue it one from the same CA, and check the clocks of both hosts`,
       { cause: error },
     );
   }
   if (code.includes("ALERT")) {
     return new NetFailure(
       { code: "CertificateRefused", reason: code },
-      `the peer at ${host} port ${port} refused our certificate (${code}): both sides need certificates of the same CA, valid now`,
+      `the peer at ${host} port ${port} refused our certificate (${code}): both peers need valid certificates from the same CA`,
       { cause: error },
     );
   }

@@ -57,7 +57,7 @@ async function credentialsOf(name: string, from = directory): Promise<TlsCredent
   return credentials;
 }
 
-/** One byte of length, then that many bytes; a length of 255 is no frame. */
+/** One byte of length, then that many bytes; a length of 255 is invalid. */
 function textDecoder(): FrameSource<string> {
   let rest = Buffer.alloc(0);
   return {
@@ -238,8 +238,8 @@ describe("peer links", () => {
   });
 });
 
-describe("what both ends know of the wire", () => {
-  test("two ends of today agree on the newest revision", async () => {
+describe("protocol negotiation", () => {
+  test("two current peers agree on the newest revision", async () => {
     const pair = await openPair(textDecoder);
     await until(() => pair.dialled.length === 1 && pair.accepted.length === 1, "connected");
     expect([pair.dialled[0]?.revision, pair.accepted[0]?.revision]).toEqual([PROTOCOL_REVISION, PROTOCOL_REVISION]);
@@ -268,7 +268,7 @@ describe("what both ends know of the wire", () => {
 });
 
 describe("peer links that misbehave", () => {
-  test("bytes that are no frames end the connection with BadFrame", async () => {
+  test("an invalid frame closes the connection with BadFrame", async () => {
     const pair = await openPair(textDecoder);
     await until(() => pair.accepted.length === 1, "connected");
     const closed: ClosedReason[] = [];
@@ -304,7 +304,7 @@ describe("peer links that misbehave", () => {
     expect(pair.problems[0]?.detail).toEqual({ code: "ConnectRefused", host: "127.0.0.1", port });
   });
 
-  test("an answer that came in time counts, also when we are held up until the time is over", async () => {
+  test("a timely response counts even if the event loop stalls past the deadline", async () => {
     const attempt = connectSecurely({
       target: { host: "127.0.0.1", port: await closedPort() },
       credentials: await credentialsOf("a"),
@@ -316,7 +316,7 @@ describe("peer links that misbehave", () => {
   });
 });
 
-describe("who is let in", () => {
+describe("authentication", () => {
   test.each([
     { who: "node a", from: "own", name: "a", code: "connected" },
     { who: "node c where b is expected", from: "own", name: "c", code: "WrongCertificate" },
@@ -334,7 +334,7 @@ describe("who is let in", () => {
     expect(await codeOf(attempt)).toBe(code);
   });
 
-  test("a client of a foreign CA gets in nowhere and no byte is read from it", async () => {
+  test("a client of a foreign CA is rejected and no byte is read from it", async () => {
     const server = await listen();
     const socket = connectTls({
       host: "127.0.0.1",
@@ -348,7 +348,7 @@ describe("who is let in", () => {
     expect(server).toMatchObject({ peers: [], problems: ["UntrustedCertificate"] });
   });
 
-  test("a client without a certificate gets in nowhere", async () => {
+  test("a client without a certificate is rejected", async () => {
     const server = await listen();
     const socket = connectTls({ host: "127.0.0.1", port: server.port, rejectUnauthorized: false });
     socket.on("error", () => undefined);
@@ -357,7 +357,7 @@ describe("who is let in", () => {
     expect(server).toMatchObject({ peers: [], problems: ["UntrustedCertificate"] });
   });
 
-  test("a certificate of our CA for another node or service gets in nowhere", async () => {
+  test("a certificate of our CA for another node or service is rejected", async () => {
     const server = await listen({ expected: { service: "node", name: "a" } });
     const quorum = await TlsCredentials.open(filesOf(directory, { service: "quorum", name: "q" }));
     closing.push(() => {
@@ -385,7 +385,7 @@ describe("who is let in", () => {
   });
 });
 
-describe("limits before a certificate was shown", () => {
+describe("limits before authentication", () => {
   const halfOpen = (port: number): Promise<Socket> =>
     new Promise((resolve) => {
       const socket = connectTcp({ host: "127.0.0.1", port }, () => {
@@ -396,14 +396,14 @@ describe("limits before a certificate was shown", () => {
       closing.push(() => socket.destroy());
     });
 
-  test("a handshake that never ends is ended for it", async () => {
+  test("a stalled handshake times out", async () => {
     const server = await listen({ limits: { handshakeTimeoutMs: 100 } });
     const socket = await halfOpen(server.port);
     await new Promise((resolve) => socket.once("close", resolve));
     expect(server.problems).toEqual(["HandshakeTimedOut"]);
   });
 
-  test("many half-open handshakes cost the oldest of them, not the honest peer", async () => {
+  test("too many half-open handshakes evict the oldest, not a legitimate peer", async () => {
     const server = await listen({ limits: { handshakesMax: 4 } });
     const sockets = await Promise.all(Array.from({ length: 12 }, () => halfOpen(server.port)));
     await until(() => server.problems.length === 8, "the oldest are gone");

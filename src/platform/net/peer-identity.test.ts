@@ -12,7 +12,7 @@ test.each([
   { when: "upper case", text: "URI:twinrun://node/A", is: "nobody" },
   { when: "a quoted entry that hides another", text: 'URI:"x, URI:twinrun://node/b, y"', is: "nobody" },
   { when: "a host name that looks like one", text: "DNS:twinrun://node/a", is: "nobody" },
-])("$when speaks for $is", ({ text, is }) => {
+])("$when identifies $is", ({ text, is }) => {
   const identity = parsePeerIdentity(text);
   expect(identity === undefined ? "nobody" : `${identity.service} ${identity.name}`).toBe(is);
 });

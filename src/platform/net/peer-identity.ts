@@ -1,14 +1,11 @@
 /**
- * Who a certificate speaks for: one URI in its subjectAltName, `twinrun://node/NAME` for everything that runs on a node
- * (agents, engines), `twinrun://quorum/NAME` for a quorum service, `twinrun://operator/NAME` for the operator,
- * `twinrun://monitor/NAME` for whoever only reads figures, such as a Prometheus, `twinrun://vault/NAME` for a
- * vault of recovery points,
- * `twinrun://site/NAME` for a site whose guests send theirs to it, `twinrun://watchdog/NAME` for a watchdog,
- * `twinrun://prober/NAMESPACE` for the probers of a namespace. Tenants can read the key of a prober, so no server lets one in.
+ * Peer identity: one URI in a certificate's subjectAltName, `twinrun://SERVICE/NAME`. SERVICE is `node` (agents and
+ * engines), `quorum`, `operator`, `monitor` (metrics clients such as Prometheus), `vault`, `site` (a source of recovery
+ * points), `watchdog` or `prober`. A prober's NAME is its namespace. Tenants can read a prober's key, so no server
+ * accepts one as a client.
  *
- * Host names and addresses in a certificate mean nothing to Twinrun: links have several addresses, pods get new ones, and
- * the question is always "is this node B", never "is this 10.0.0.2". A certificate with no such URI, or with more than
- * one, speaks for nobody.
+ * Host names and addresses in a certificate are ignored, because links have several addresses and pods get new ones. A
+ * certificate without exactly one such URI has no identity.
  */
 export const PEER_SERVICES = ["node", "quorum", "operator", "monitor", "vault", "site", "watchdog", "prober"] as const;
 export type PeerService = (typeof PEER_SERVICES)[number];

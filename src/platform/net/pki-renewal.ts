@@ -1,5 +1,5 @@
 /**
- * Renews the certificates in a directory of `twinrun pki`. Keys and names stay the same, also the authority's. So old and new
+ * Renews the certificates in a directory of `twinrun pki`. Keys and names stay the same, also the CA's. So old and new
  * certificates accept each other, and they can be copied to the hosts one by one, in any order.
  */
 import { X509Certificate } from "node:crypto";
@@ -21,7 +21,7 @@ import {
 import { encodeRevocations, isRevoked, readRevocations } from "./revocation.ts";
 
 export type RenewalOptions = {
-  /** Empty for all certificates of the directory's authority. */
+  /** Empty for all certificates of the directory's CA. */
   readonly identities: readonly PeerIdentity[];
   /** Added to the host names that a certificate has. */
   readonly hosts: readonly string[];
@@ -57,7 +57,7 @@ export async function* renewCertificates(
   const { subject, issuer, validToDate } = new X509Certificate(authority.certPem);
   const name = /^CN=(Twinrun CA \w+)$/.exec(subject)?.[1];
   const isDue = validToDate.getTime() < Date.now() + options.days * DAY_SECONDS * 1_000 + CERTIFICATE_WARNING_MS;
-  // An authority from elsewhere is renewed by its owner.
+  // An external CA is renewed by its owner.
   if (isDue && name !== undefined && subject === issuer) {
     const { certPem } = await makeAuthority(
       name,

@@ -11,8 +11,8 @@ import { makeAuthority, makeCertificate, makeRequest, PkiFailure, readRequest, s
 const dayS = 86_400;
 const identity = { service: "node", name: "node-1" } as const;
 
-describe("an authority", () => {
-  test("signs what others can check, for whom was wished and for as long", async () => {
+describe("a CA", () => {
+  test("issues a verifiable certificate with the requested identity and validity", async () => {
     const authority = await makeAuthority("A", 10 * dayS);
     const beforeMs = Date.now();
     const leaf = await makeCertificate(authority, { identity, seconds: dayS, hosts: ["etcd.a.svc", "10.0.0.1"] });
@@ -41,7 +41,7 @@ describe("an authority", () => {
 });
 
 describe("a request", () => {
-  test("is read for what it asks, and signed for what is wished", async () => {
+  test("is parsed, and signed with the signer's options", async () => {
     const [authority, { requestPem, keyPem }] = await Promise.all([makeAuthority("A", dayS), makeRequest(identity)]);
     expect(await readRequest(requestPem)).toEqual({
       isSigned: true,
@@ -54,7 +54,7 @@ describe("a request", () => {
     expect(readCertificate(certPem)?.identity).toEqual(other);
   });
 
-  test("is signed also for an openssl that says so on standard output, as 3.5 does", async () => {
+  test("is signed also for an openssl that reports the verification on standard output, as 3.5 does", async () => {
     const directory = mkdtempSync(join(tmpdir(), "twinrun-openssl-"));
     const searchPath = process.env["PATH"] ?? "";
     writeFileSync(join(directory, "openssl"), `#!/bin/sh\nPATH='${searchPath}'\nexec openssl "$@" 2>&1\n`, {
@@ -80,13 +80,13 @@ describe("a request", () => {
   });
 
   test.each(["", "nothing", "-----BEGIN CERTIFICATE REQUEST-----\nAAAA\n-----END CERTIFICATE REQUEST-----\n"])(
-    "%j is none",
+    "%j is invalid",
     async (text) => {
       expect(await readRequest(text)).toBeUndefined();
     },
   );
 
-  test("a name that is none is refused", async () => {
+  test("an invalid name is refused", async () => {
     const making = makeRequest({ service: "node", name: "a,URI:twinrun://node/b" });
     await expect(making).rejects.toThrow(failureWith("BadPeerName"));
   });

@@ -1,14 +1,14 @@
 /**
- * Authorities, certificates and requests for them, made with the openssl program, because Node can read X.509 certificates but
- * not make them. What matters to the peers is only the one URI in subjectAltName (peer-identity.ts) and both extended key
- * usages.
+ * PKI: creates CAs, certificates and CSRs with the openssl command, because Node can only parse X.509. Peers check only
+ * the URI in subjectAltName (peer-identity.ts) and both extended key usages.
  *
- * Keys are P-256: signing takes 30 µs, and unlike Ed25519 every tool and HSM takes them. They are made here, by Node; openssl
- * gets them as files of mode 0600 in a directory of mode 0700 that lives as long as the call. A certificate is good from ten
- * minutes before it was made, for hosts' clocks differ.
+ * Keys are P-256: signing takes 30 µs, and unlike Ed25519 every tool and HSM supports it. Node generates them, and
+ * passes them to openssl as files of mode 0600 in a temporary directory of mode 0700. Certificates are backdated by ten
+ * minutes for clock skew.
  *
- * For a lab, for tests and for an installation without Kubernetes there is a directory: `ca.crt`, `ca.key`, and for each identity
- * `SERVICE-NAME.crt`, `SERVICE-NAME.key`. Files are replaced by rename, key first, so that a reader never sees a torn file.
+ * Labs, tests and installations without Kubernetes use a directory with `ca.crt`, `ca.key`, and `SERVICE-NAME.crt` and
+ * `SERVICE-NAME.key` for each identity. Files are replaced by rename, key first, so that a reader never sees a torn
+ * file.
  */
 import { execFile } from "node:child_process";
 import { createPublicKey, generateKeyPair, randomBytes, X509Certificate } from "node:crypto";
@@ -43,7 +43,7 @@ export type CertificateSpec = Omit<LeafSpec, "seconds"> & { readonly days?: numb
 
 /** The content of a certificate request. The signer decides what the certificate contains. */
 export type RequestFacts = {
-  /** Whether the request is signed with the key that it is about. */
+  /** True if the request is signed with its own key. */
   readonly isSigned: boolean;
   /** The kind of the key, such as `EC prime256v1` or `RSA 2048`. */
   readonly key: string;
@@ -58,7 +58,7 @@ const leafDays = 365;
 export const AUTHORITY_DAYS = 3_650;
 const outputBytesMax = 1024 * 1024;
 
-/** Makes a self-signed authority. Use each name with one key only, so that two authorities cannot be confused. */
+/** Creates a self-signed CA. Use each name with one key only, so that two CAs cannot be confused. */
 export async function makeAuthority(name: string, seconds: number, existingKey?: string): Promise<PemPair> {
   const keyPem = existingKey ?? (await makeKey());
   const subject = `/CN=${name}`;
@@ -70,7 +70,7 @@ export async function makeAuthority(name: string, seconds: number, existingKey?:
   return { certPem, keyPem };
 }
 
-/** A name that no other authority has. */
+/** Returns a unique name. */
 export function nameAuthority(): string {
   return `Twinrun CA ${randomBytes(4).toString("hex")}`;
 }
@@ -80,7 +80,7 @@ export async function makeCertificate(authority: PemPair, wish: LeafSpec): Promi
   return { certPem: await signRequest(authority, requestPem, wish), keyPem };
 }
 
-/** A key, by default a new one, and the request for its certificate. `workDirectory` gets nothing that stays. */
+/** Creates a CSR, by default with a new key. `workDirectory` is used only for temporary files. */
 export async function makeRequest(
   identity: PeerIdentity,
   workDirectory: string = tmpdir(),
@@ -119,8 +119,8 @@ export async function readRequest(requestPem: string): Promise<RequestFacts | un
 }
 
 /**
- * Asked apart from the request's text, which could imitate the verdict: openssl 3.5 prints it on standard output, older ones on
- * standard error. Some end with a failure when the signature is wrong.
+ * A separate call, because the request's text could imitate the result: openssl 3.5 prints it to stdout, older versions
+ * to stderr. Some versions exit with an error for a bad signature.
  */
 async function isSignedByItsKey(directory: string): Promise<boolean> {
   try {
@@ -134,7 +134,7 @@ async function isSignedByItsKey(directory: string): Promise<boolean> {
   }
 }
 
-/** Takes only the key from the request; the wish says everything else about the certificate. */
+/** Takes only the public key from the request, and everything else from `wish`. */
 export async function signRequest(authority: PemPair, requestPem: string, wish: LeafSpec): Promise<string> {
   const { identity, hosts = [], seconds } = wish;
   assertName(identity);
@@ -148,15 +148,15 @@ export async function signRequest(authority: PemPair, requestPem: string, wish: 
   });
 }
 
-/** Makes the CA of a directory unless it has one already. */
+/** Creates the CA of a directory unless it has one already. */
 export async function createAuthority(directory: string, days: number = AUTHORITY_DAYS): Promise<void> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
   const [cert, key] = [join(directory, "ca.crt"), join(directory, "ca.key")];
   if (existsSync(cert) && !existsSync(key)) {
-    // This is a host's copy. A new authority here would cut the host off from all others.
+    // This is a host's copy. A new CA here would cut the host off from all others.
     throw new PkiFailure(
       { code: "NoAuthority", directory },
-      `${directory} has ca.crt but no ca.key: run this where ca.key is, or name an empty directory for a new authority`,
+      `${directory} has ca.crt but no ca.key: run this where ca.key is, or name an empty directory for a new CA`,
     );
   }
   if (!existsSync(cert)) {
@@ -183,7 +183,7 @@ export async function issueCertificate(directory: string, wish: CertificateSpec)
   return files;
 }
 
-/** Where the files of an identity are, whether or not they exist. */
+/** The paths of an identity's files, whether or not they exist. */
 export function filesOf(directory: string, { service, name }: PeerIdentity): TlsFiles {
   const base = join(directory, `${service}-${name}`);
   return { certPath: `${base}.crt`, keyPath: `${base}.key`, caPath: join(directory, "ca.crt") };
@@ -211,7 +211,7 @@ type Signing = {
   readonly signer: readonly string[];
 };
 
-/** Signs `request` with `ca.key`. It is the `ca` command because the others cannot say from when a certificate is good. */
+/** Signs `request` with `ca.key`. Uses the `ca` command, because the others cannot set the start date. */
 async function sign(directory: string, { subject, seconds, extensions, signer }: Signing): Promise<string> {
   const nowMs = Date.now();
   const dates = [
@@ -240,7 +240,7 @@ async function sign(directory: string, { subject, seconds, extensions, signer }:
     ...["ca", "-batch", "-notext", "-config", "config", "-keyfile", "ca.key", ...signer],
     ...["-in", "request", "-subj", subject, ...dates, "-out", "cert"],
   ]);
-  // It ends well where a request is not signed by its own key, too, and then leaves nothing.
+  // openssl also exits with 0 if the request's signature is invalid, but writes no certificate.
   const certPem = await readFile(join(directory, "cert"), "utf8").catch(() => "");
   try {
     return new X509Certificate(certPem).toString();
@@ -282,11 +282,14 @@ async function withDirectory<T>(parent: string, act: (directory: string) => Prom
 
 function assertName({ name }: PeerIdentity): void {
   if (!isPeerName(name)) {
-    throw new PkiFailure({ code: "BadPeerName", name }, `"${name}" is no name of a node: use a-z, 0-9, '-' and '.'`);
+    throw new PkiFailure(
+      { code: "BadPeerName", name },
+      `"${name}" is not a valid node name: use a-z, 0-9, '-' and '.'`,
+    );
   }
 }
 
-/** A common name has no more than 64 characters; who the certificate speaks for is in the alternative name. */
+/** A common name is limited to 64 characters. The identity is in subjectAltName. */
 const subjectOf = ({ service, name }: PeerIdentity): string => `/O=${service}/CN=${name.slice(0, 64)}`;
 
 const encodeHost = (host: string): string => (isIP(host) === 0 ? `DNS:${host}` : `IP:${host}`);

@@ -1,4 +1,4 @@
-/** What went wrong with connections, for the log. Strangers must not be able to fill the disk with it. */
+/** Rate-limited log of connection errors, so that unauthenticated clients cannot fill the disk. */
 import { type Log } from "../telemetry/log.ts";
 import { type NetFailure } from "./net-failure.ts";
 
@@ -19,7 +19,7 @@ export class ProblemLog {
     if (nowMs >= this.#windowEndsMs) {
       const suppressed = [...this.#counts].filter(([, count]) => count > PROBLEMS_PER_CODE_MAX);
       if (suppressed.length > 0) {
-        this.#log.warn({ counts: Object.fromEntries(suppressed) }, "problems of these kinds were not all logged");
+        this.#log.warn({ counts: Object.fromEntries(suppressed) }, "suppressed repeated connection errors");
       }
       this.#counts = new Map();
       this.#windowEndsMs = nowMs + PROBLEM_WINDOW_MS;

@@ -54,7 +54,7 @@ export function decodeProtobuf(
   const readVarint = (): number => {
     const [value, length] = decodeVarint(bytes, at) ?? [];
     if (value === undefined || length === undefined) {
-      throw malformed(`the number at byte ${at} does not end`).withSubcode("TruncatedVarint");
+      throw malformed(`the number at byte ${at} is truncated`).withSubcode("TruncatedVarint");
     }
     at += length;
     return value;

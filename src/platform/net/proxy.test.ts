@@ -5,7 +5,7 @@ const proxy = "http://proxy.example:3128";
 const find = (server: string, environment: NodeJS.ProcessEnv): string | undefined =>
   findProxy(new URL(server), environment)?.href;
 
-/** Each as Go's httpproxy decides. */
+/** The expectations follow Go's httpproxy. */
 test.each<{ server: string; except?: string; isDirect: boolean }>([
   { server: "https://k.example:6443", isDirect: false },
   { server: "https://localhost:6443", isDirect: true },
@@ -33,7 +33,7 @@ test.each<{ server: string; except?: string; isDirect: boolean }>([
   expect(find(server, { HTTPS_PROXY: proxy, NO_PROXY: except })).toBe(isDirect ? undefined : `${proxy}/`);
 });
 
-test("variables in small letters count too, and each scheme has its own", () => {
+test("lower-case variables count too, and each scheme has its own", () => {
   expect(find("https://k", { https_proxy: proxy })).toBe(`${proxy}/`);
   expect(find("https://k", { HTTP_PROXY: proxy })).toBeUndefined();
   expect(find("http://k", { HTTP_PROXY: proxy, no_proxy: "k" })).toBeUndefined();

@@ -1,7 +1,6 @@
 /**
- * The proxy between here and a server, found as Go's programs find it (golang.org/x/net/http/httpproxy), so that Twinrun reaches each
- * cluster that kubectl reaches. Node's own rules know neither networks in NO_PROXY nor SOCKS, and send what is for this machine to
- * the proxy as well.
+ * Proxy selection by Go's rules (golang.org/x/net/http/httpproxy), so that Twinrun reaches every cluster that kubectl
+ * reaches. Node's rules support neither CIDRs in NO_PROXY nor SOCKS, and also proxy loopback addresses.
  */
 import { BlockList, isIP, isIPv6 } from "node:net";
 
@@ -61,7 +60,7 @@ function parseNetwork(text: string): BlockList | undefined {
   return network;
 }
 
-/** ".example.com" and "*.example.com" mean only what is below the domain. */
+/** ".example.com" and "*.example.com" match only subdomains. */
 function isNamed(name: string, host: string): boolean {
   if (isIP(name) !== 0) {
     const address = new BlockList();

@@ -10,7 +10,7 @@ import { NetFailure, parseNetFailure, type Target } from "./net-failure.ts";
 import { parsePeerIdentity, type PeerIdentity, type PeerService } from "./peer-identity.ts";
 import { assertPeer, readPeerIdentity, type TlsCredentials } from "./tls.ts";
 
-/** Whom we want to find there; without a name anyone of that service will do. */
+/** The expected server identity. Without a name, any peer of that service is accepted. */
 export type ExpectedPeer = { readonly service: PeerService; readonly name?: string | undefined };
 
 export type SecureConnectOptions = {
@@ -61,7 +61,7 @@ export function connectSecurely(options: SecureConnectOptions): Promise<SecureSo
       onError(new Error("closed during the handshake"));
     };
     const onAbort = (): void => {
-      onError(new Error("given up"));
+      onError(new Error("aborted"));
     };
     const stopTimer = startLateTimer(timeoutMs, () => {
       finish(timedOut(target, timeoutMs));

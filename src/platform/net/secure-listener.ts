@@ -1,13 +1,13 @@
 /**
- * Accepts mutually authenticated connections on one port of several of this machine's addresses.
+ * Mutual TLS listener on one port of several local addresses.
  *
- * Nothing that has not shown a certificate of our CA gets further than the handshake, and those in the handshake are
- * bounded: at most `handshakesMax` at a time (the oldest gives way, for an honest handshake takes milliseconds and only a
- * slow one gets old) and at most `handshakeTimeoutMs` each. Authenticated connections are bounded per peer, again the
- * oldest giving way, because a peer that comes anew after a cut knows better than we which of its connections live.
+ * A client needs a certificate from our CA to complete the handshake. Handshakes are limited to `handshakeTimeoutMs`
+ * each and `handshakesMax` at a time; the oldest is evicted, because a legitimate one takes milliseconds. Authenticated
+ * connections are limited per peer. The oldest is evicted here too, because a peer that reconnects after a partition
+ * has abandoned it.
  *
- * An address that cannot be bound yet (its interface is down, the predecessor still holds the port) is tried again
- * until it can be; `open` rejects only when not one address could be bound.
+ * An address that cannot be bound yet (its interface is down, or the previous process holds the port) is retried.
+ * `open` rejects only if no address can be bound.
  */
 import { createServer, type Server, type TLSSocket } from "node:tls";
 import type { AddressInfo, Socket } from "node:net";
@@ -38,12 +38,12 @@ export type SecureListenerOptions = {
   readonly port: number;
   readonly credentials: TlsCredentials;
   readonly expected: ExpectedPeer;
-  /** Services that are let in too, whatever their name. */
+  /** Additional accepted services, with any name. */
   readonly alsoServices?: readonly PeerService[] | undefined;
   readonly limits?: Partial<ListenLimits> | undefined;
-  /** Application protocols (ALPN), the preferred one first. Who names none is let in all the same. */
+  /** Application protocols (ALPN), the preferred one first. A client that offers none is also accepted. */
   readonly protocols?: readonly string[] | undefined;
-  /** `host` is the listed address the peer came in by. */
+  /** `host` is the local address that accepted the connection. */
   readonly onSocket: (socket: TLSSocket, peer: PeerIdentity, host: string) => void;
   /** A connection was refused, or an address cannot be bound. Called for the log, which limits the rate. */
   readonly onProblem: (failure: NetFailure, remote: Target | undefined) => void;
@@ -179,7 +179,7 @@ export class SecureListener {
     const oldest = this.#handshakes.add(socket);
     if (oldest !== undefined) {
       const limit = this.#limits.handshakesMax;
-      this.#options.onProblem(tooMany(limit, `${limit} handshakes are under way`), remoteOf(oldest));
+      this.#options.onProblem(tooMany(limit, `${limit} handshakes are in progress`), remoteOf(oldest));
       oldest.destroy();
     }
   }
@@ -238,14 +238,14 @@ export class SecureListener {
       const afterMs = this.#limits.handshakeTimeoutMs;
       return new NetFailure(
         { code: "HandshakeTimedOut", afterMs },
-        `${remote.host} connected but did not finish the TLS handshake within ${afterMs} ms: it is no peer of ours, or overloaded`,
+        `${remote.host} connected but did not finish the TLS handshake within ${afterMs} ms: it is overloaded or not a Twinrun peer`,
         { cause: error },
       );
     }
     if (code !== "ECONNRESET") {
       return parseNetFailure(error, remote);
     }
-    // Node ends a socket whose certificate it does not trust as if the peer had hung up; the verdict is kept here.
+    // Node reports an untrusted certificate as a reset. The real error is on the socket.
     const untrusted = socket.authorizationError as unknown;
     return typeof untrusted === "string"
       ? parseNetFailure(Object.assign(new Error(untrusted, { cause: error }), { code: untrusted }), remote)
@@ -262,7 +262,7 @@ export class SecureListener {
 function tooMany(limit: number, why: string): NetFailure {
   return new NetFailure(
     { code: "TooManyConnections", limit },
-    `connection turned away because ${why}: look for who opens them`,
+    `connection rejected because ${why}: find the client that opens them`,
   );
 }
 

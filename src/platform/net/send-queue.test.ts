@@ -33,7 +33,7 @@ test("onSent comes only after the last byte of its group was written, also for a
   expect(sent).toEqual(["first", "empty", "second"]);
 });
 
-test("whatever is pushed leaves once, groups whole and each kind in order", () => {
+test("each group is sent once and contiguously, in order within its priority", () => {
   const group = fc.record({
     urgent: fc.boolean(),
     takeAfter: fc.nat(3),

@@ -1,9 +1,9 @@
 /**
- * What waits to be written to one connection, cut into batches that are good to write.
+ * Send queue of one connection, with write batching.
  *
- * Groups leave whole and in order; urgent ones go before the waiting others, but never into the middle of one that has
- * begun. Small parts are gathered (copied) up to about 256 KiB, large ones leave uncopied in slices of at most that. A
- * group's `onSent` is returned by {@link written} once every byte up to its end was reported as written.
+ * Groups are sent contiguously and in order. An urgent group overtakes queued ones, but never interrupts one in
+ * progress. Small parts are copied into batches of about 256 KiB; large ones are sliced to that size without copying.
+ * {@link written} returns a group's `onSent` once all bytes up to its end are written.
  */
 export type SendGroup = { readonly parts: readonly Uint8Array[]; readonly onSent?: (() => void) | undefined };
 
@@ -16,13 +16,13 @@ export class SendQueue {
   readonly #largePartBytes: number;
   readonly #urgent: SendGroup[] = [];
   readonly #bulk: SendGroup[] = [];
-  /** The group that is leaving, its next part, and how much of that has left. */
+  /** The group being sent, its next part, and the offset in that part. */
   #leaving: SendGroup | undefined;
   #part = 0;
   #offset = 0;
   #takenBytes = 0;
   #writtenBytes = 0;
-  /** Groups that were taken whole, and the count of bytes that have to be written before they are sent. */
+  /** Callbacks of dequeued groups, with the stream offset at which each is due. */
   readonly #taken: { readonly endsAtBytes: number; readonly onSent: () => void }[] = [];
 
   constructor(batchBytes = BATCH_BYTES, largePartBytes = LARGE_PART_BYTES) {
@@ -52,7 +52,7 @@ export class SendQueue {
     return gathered.length <= 1 ? gathered[0] : Buffer.concat(gathered, bytes);
   }
 
-  /** Says that the oldest `bytes` handed out are on their way; returns whom to tell. */
+  /** Marks the oldest `bytes` as written, and returns the callbacks that are due. */
   written(bytes: number): readonly (() => void)[] {
     this.#writtenBytes += bytes;
     this.#peek();
@@ -60,7 +60,7 @@ export class SendQueue {
     return this.#taken.splice(0, sent < 0 ? this.#taken.length : sent).map(({ onSent }) => onSent);
   }
 
-  /** The unsent rest of the part that is leaving; groups that left whole are put aside on the way. */
+  /** Returns the unsent rest of the current part, advancing past finished groups. */
   #peek(): Uint8Array | undefined {
     for (;;) {
       this.#leaving ??= this.#urgent.shift() ?? this.#bulk.shift();

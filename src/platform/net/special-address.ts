@@ -1,4 +1,7 @@
-/** Addresses that no guest has. A guest can influence which address it is said to have, so operator and prober both look for them. */
+/**
+ * Special-purpose addresses, which are invalid for a VM. A guest controls its reported address, so operator and prober
+ * both check it.
+ */
 import { BlockList, isIP } from "node:net";
 
 /** The first kind that fits counts. */

@@ -1,7 +1,7 @@
 /**
  * Mutual TLS 1.3 between Twinrun's processes.
  *
- * Both sides show a certificate of the one CA they are given, no public CA counts. Who the peer is, is the URI in its
+ * Both peers present a certificate from the configured CA; public CAs are not trusted. A peer's identity is the URI in its
  * certificate (peer-identity.ts). Resumption is off: a handshake costs a few milliseconds once, and so each connection
  * has proved its certificate itself. Certificates are read again when their files change, for new connections; a pair of
  * files that does not fit together (half replaced) leaves the old pair in use until it does.
@@ -26,13 +26,13 @@ const CIPHERS = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY
 const RELOAD_CHECK_MS = 5_000;
 
 type Material = { readonly cert: Buffer; readonly key: Buffer; readonly ca: Buffer };
-/** What `tls.createServer` and `setSecureContext` take. */
+/** Options for `tls.createServer` and `setSecureContext`. */
 export type TlsMaterial = Material & {
   readonly minVersion: "TLSv1.3";
   readonly maxVersion: "TLSv1.3";
   readonly ciphers: string;
 };
-/** What `tls.connect` takes. */
+/** Options for `tls.connect`. */
 export type ConnectTlsOptions = { readonly secureContext: SecureContext; readonly rejectUnauthorized: true };
 
 type Loaded = {
@@ -70,17 +70,17 @@ export class TlsCredentials {
     return this.#loaded.identity;
   }
 
-  /** The certificate first, then its authorities. An expired one is not refused here, but by every peer. */
+  /** The certificate first, then its CAs. An expired one is not refused here, but by every peer. */
   get expiries(): readonly CertificateExpiry[] {
     return this.#loaded.expiries;
   }
 
-  /** When the certificate or one of its authorities expires. */
+  /** The earliest expiry in the chain. */
   get expiresAtMs(): number {
     return Math.min(...this.expiries.map(({ expiresAtMs }) => expiresAtMs));
   }
 
-  /** False for a certificate that every peer with our CA refuses; they cannot tell us so before the connection ends. */
+  /** False if every peer with our CA will reject the certificate. Peers close the connection without reporting that. */
   get isOfOurAuthority(): boolean {
     return this.#loaded.isOfOurAuthority;
   }
@@ -111,7 +111,7 @@ export class TlsCredentials {
     return () => this.#listeners.delete(listener);
   }
 
-  /** Looks at the files now. Runs by itself every few seconds. */
+  /** Reloads the files if they have changed. Also runs every few seconds. */
   async reload(): Promise<void> {
     const stamp = await readStamp(this.files);
     if (stamp === this.#stamp) {
@@ -140,7 +140,7 @@ export class TlsCredentials {
   }
 }
 
-/** Who the peer of an authorized socket is. Throws if its certificate names no identity of ours. */
+/** The peer identity of an authorized socket. Throws if its certificate names no identity of ours. */
 export function readPeerIdentity(socket: TLSSocket): PeerIdentity {
   // Not getPeerX509Certificate: on a client's socket Node 24 takes the certificate away with it.
   const identity = parsePeerIdentity(socket.getPeerCertificate().subjectaltname);
@@ -150,7 +150,7 @@ export function readPeerIdentity(socket: TLSSocket): PeerIdentity {
   return identity;
 }
 
-/** Figures tell about guests, so only monitors and holders of the server's own certificate may read them. */
+/** Metrics reveal information about VMs, so only monitors and holders of the server's own certificate may read them. */
 export function mayReadFigures(socket: TLSSocket, own: PeerIdentity): boolean {
   const peer = parsePeerIdentity(socket.getPeerCertificate().subjectaltname);
   return (
@@ -173,14 +173,14 @@ function revoked({ identity }: RevocableCertificate): NetFailure {
   const peer = identity === undefined ? "the peer" : encodePeerUri(identity);
   return new NetFailure(
     { code: "UntrustedCertificate", reason: "CERT_REVOKED" },
-    `the certificate of ${peer} is revoked: issue a new one once that machine can be trusted again (docs/concepts/security.md)`,
+    `the certificate of ${peer} is revoked: issue a new one once that host can be trusted again (docs/concepts/security.md)`,
   );
 }
 
 function wrongCertificate(expected: string, presented: string): NetFailure {
   return new NetFailure(
     { code: "WrongCertificate", expected, presented },
-    `expected ${expected}, but the peer shows ${presented}: the address leads to another machine, or its certificate was issued for another name`,
+    `expected ${expected}, but the peer presents ${presented}: the address belongs to another host, or its certificate was issued for another name`,
   );
 }
 

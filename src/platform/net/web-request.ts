@@ -1,4 +1,4 @@
-/** Requests to what people have named in a configuration: Alertmanagers, a webhook, a heartbeat service, a receiver of OTLP. */
+/** HTTP client for user-configured endpoints: Alertmanagers, webhooks, heartbeat services and OTLP receivers. */
 import { readdirSync, readFileSync } from "node:fs";
 import { type Agent, type ClientRequest, type IncomingMessage, type OutgoingHttpHeaders, request } from "node:http";
 import { request as requestSecurely } from "node:https";
@@ -34,7 +34,7 @@ export function readTargetUrl({ url, urlPath = "" }: WebTarget): URL {
   return parsed;
 }
 
-/** Read anew each time, so that a Secret may be changed. */
+/** Read on each use, so that a Secret can be rotated. */
 function readSecret(path: string): string {
   try {
     return readFileSync(path, "utf8").trim();
@@ -46,14 +46,14 @@ function readSecret(path: string): string {
 }
 
 /**
- * Sends `body` as JSON to `path` below the target's URL (GET without a body), and resolves with what comes back. Throws a
- * {@link WebFailure} unless it is taken. Redirections are not followed.
+ * Posts `body` as JSON to `path` under the target's URL (GET without a body), and returns the response body. Throws a
+ * {@link WebFailure} unless the status is 2xx. Redirects are not followed.
  */
 export async function askWeb(target: WebTarget, path: string, body?: unknown): Promise<string> {
   const url = extendUrl(readTargetUrl(target), path);
   const agent = await createProxyAgent(url, { timeout: TIMEOUT_MS });
   const sending = openRequest(url, target, agent, body === undefined ? undefined : JSON.stringify(body));
-  let remedy = "see whether it runs, and whether its address is right";
+  let remedy = "check that it is running and that its address is correct";
   try {
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
       sending.once("response", resolve).on("error", reject);
@@ -62,15 +62,15 @@ export async function askWeb(target: WebTarget, path: string, body?: unknown): P
     const { statusCode = 0 } = response;
     if (statusCode >= 400 && statusCode < 500) {
       remedy = "it runs but rejects the request; check the URL, the credentials and the format that it expects";
-      throw new Error(`it answers ${statusCode} ${quoteResponse(answer, url, sending)}`);
+      throw new Error(`HTTP ${statusCode} ${quoteResponse(answer, url, sending)}`);
     }
     if (statusCode < 200 || statusCode > 299) {
-      throw new Error(`it answers ${statusCode}`);
+      throw new Error(`HTTP ${statusCode}`);
     }
     return answer;
   } catch (cause) {
     const reason = messageOf(cause);
-    const says = `${url.origin} does not take it (${reason}): ${remedy}`;
+    const says = `${url.origin} did not accept the request (${reason}): ${remedy}`;
     throw new WebFailure({ code: "NotTaken" }, says, { cause });
   }
 }
@@ -89,7 +89,7 @@ function quoteResponse(body: string, url: URL, sent: ClientRequest): string {
     .slice(0, QUOTE_LENGTH_MAX)}"`;
 }
 
-/** A query of the path takes the place of the URL's own. */
+/** A query in `path` replaces the URL's query. */
 function extendUrl(url: URL, path: string): URL {
   const [pathname = "", query] = path.split("?");
   const extended = new URL(url);
@@ -135,7 +135,7 @@ async function readAll(response: IncomingMessage): Promise<string> {
   for await (const part of response.setEncoding("utf8") as AsyncIterable<string>) {
     text += part;
     if (text.length > ANSWER_BYTES_MAX) {
-      throw new Error("its answer does not end");
+      throw new Error("the response is too large");
     }
   }
   return text;
