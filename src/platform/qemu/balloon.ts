@@ -1,4 +1,4 @@
-/** The statistics that QEMU collects from the guest's balloon driver, if whoever started QEMU gave the balloon a polling period. */
+/** Memory statistics from the guest's balloon driver. They require a polling interval on the balloon device. */
 import { type MachineDevice } from "./machine.ts";
 import { type QmpClient } from "./qmp-client.ts";
 
@@ -28,6 +28,6 @@ export async function readBalloon(
   };
 }
 
-/** QEMU says 2^64 - 1 for what the driver has not told, and the guest may tell any number at all. */
+/** QEMU returns 2^64 - 1 for an unreported value, and the guest can report any number. */
 const parseStatistic = (value: unknown): number | undefined =>
   typeof value === "number" && Number.isSafeInteger(value) && value >= 0 ? value : undefined;

@@ -63,7 +63,7 @@ test("more than fits is counted, not kept", async () => {
   expect(await writer.ended).toBe(0);
 });
 
-test("a writer that does not end is given up in time", async () => {
+test("a writer that does not finish times out", async () => {
   const opened = pipe.opened();
   const writer = spawn("sh", ["-c", 'exec 3>"$0"; exec sleep 60', path], { stdio: "ignore" });
   await opened;
@@ -93,7 +93,7 @@ test("a wait for a writer is ended also when the FIFO's path has gone", async ()
   await pipe.wake(opened);
 });
 
-test("a writer left waiting by a dead process is let go", async () => {
+test("a writer left waiting by a dead process is released", async () => {
   pipe.close();
   spawn("mkfifo", [path]);
   while (!existsSync(path)) {
@@ -119,7 +119,7 @@ test("a writer left waiting by a dead process is let go", async () => {
   pipe = await BlockingPipe.create(path, 0o600);
 });
 
-test("a place that takes no FIFO is told", async () => {
+test("an unusable path is reported", async () => {
   const nowhere = BlockingPipe.create(join(directory, "no", "folder"), 0o600);
   await expect(nowhere).rejects.toMatchObject({ detail: { code: "FifoUnusable" } });
 });

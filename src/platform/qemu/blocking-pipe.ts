@@ -1,14 +1,14 @@
 /**
- * A FIFO that holds its writer: the writer stays blocked until this side lets it go on.
+ * A FIFO that blocks its writer until the reader drains it.
  *
- * The pipe is kept smaller than what the writer has to write, so the writer blocks and only draining lets it finish.
- * `opened` tells when a writer has opened the FIFO.
+ * The pipe's capacity is smaller than the writer's data, so the writer cannot finish on its own. `opened` resolves when
+ * a writer has opened the FIFO.
  *
- * The pipe belongs to the FIFO's inode and lives as long as somebody has it open; the keeper, a non-blocking reader, does
- * all the time. It also makes the writer's open return at once: what a writer waits for is room, never a reader.
+ * A pipe exists only while its FIFO is open, so a non-blocking reader stays open all the time. It also makes the
+ * writer's open return immediately: the writer waits only for buffer space.
  *
- * The FIFO is opened again only through the keeper. Its path may be a pod's, which can put something else there, and which vanishes
- * with the QEMU that was to write.
+ * The FIFO is reopened only through that reader's descriptor. Its path may be in a pod, which can replace the file, and
+ * which disappears with QEMU.
  */
 import { execFile } from "node:child_process";
 import { closeSync, constants, fchmodSync, fstatSync, open, openSync, readSync } from "node:fs";
@@ -28,7 +28,7 @@ export class BlockingPipeFailure extends Failure<BlockingPipeFailureDetail> {}
 const CAPACITY_BYTES_MIN = 4096;
 /** The default of fs.pipe-max-size. */
 const CAPACITY_BYTES_MAX = 1024 * 1024;
-/** How long draining may keep the event loop; a slower writer is waited for with timers. */
+/** The longest that draining may block the event loop. A slower writer is polled with timers. */
 const SYNCHRONOUS_WAIT_MS = 20;
 const WAKE_AGAIN_MS = 5;
 
@@ -39,7 +39,7 @@ const run = promisify(execFile);
 export class BlockingPipe {
   readonly path: string;
   readonly #keeper: number;
-  /** Empty once the pipe is closed, because the keeper's number may be another file's then. */
+  /** Empty once the pipe is closed, because the descriptor may be reused. */
   #keeperPath: string;
   /** Receives the bytes that do not fit into the target of a drain. */
   readonly #overflow = Buffer.alloc(64 * 1024);
@@ -52,14 +52,14 @@ export class BlockingPipe {
     this.#capacityBytes = check(resizePipe(keeper, CAPACITY_BYTES_MIN), "fcntl", "the new FIFO must be empty");
   }
 
-  /** A fresh FIFO at the path. `mode` such as 0o660 lets a writer of another user in. */
+  /** Creates a new FIFO. A `mode` such as 0o660 allows a writer that runs as another user. */
   static async create(path: string, mode: number): Promise<BlockingPipe> {
     releaseWriter(path);
     try {
       const keeper = await pinEntry(path).useUntilSettled((entry) => makeFifo(entry, mode));
       return new BlockingPipe(path, keeper);
     } catch (error) {
-      const remedy = "the directory must exist, be writable and on a file system that takes FIFOs";
+      const remedy = "the directory must exist, be writable and on a file system that supports FIFOs";
       throw new BlockingPipeFailure({ code: "FifoUnusable", path }, `no FIFO at ${path}: ${remedy}`, { cause: error });
     }
   }
@@ -93,7 +93,7 @@ export class BlockingPipe {
     });
   }
 
-  /** Ends a wait for `opened` that nobody will fulfil. Repeats, for the wait may still be queued in libuv's pool. */
+  /** Cancels a wait for `opened`. Repeats, because the open may still be queued in libuv's pool. */
   async wake(opened: Promise<void>): Promise<void> {
     const timer = setInterval(() => {
       this.wakeOnce();
@@ -115,9 +115,8 @@ export class BlockingPipe {
   }
 
   /**
-   * Reads what the writer writes, until it closes; returns the number of its bytes, of which those
-   * that fit are in `target`. Blocks the event loop for a short time on purpose: a way round through it costs more than
-   * the whole reading, and the guest waits.
+   * Reads until the writer closes, and returns the total size; `target` receives the bytes that fit. Briefly blocks the
+   * event loop on purpose, because yielding costs more than the whole read while the VM is paused.
    */
   async drain(target: Buffer, timeoutMs: number): Promise<number> {
     const startedAtMs = performance.now();
@@ -152,7 +151,7 @@ export class BlockingPipe {
     removeEntry(this.path);
   }
 
-  /** How many of the writer's bytes were read; 0 at the end of the file, -1 when it has to be waited for. */
+  /** Returns the bytes read: 0 at the end of the file, -1 if the read would block. */
   #read(target: Buffer, at: number): number {
     return at < target.length
       ? readNow(this.#keeper, target, at, target.length - at)
@@ -161,8 +160,8 @@ export class BlockingPipe {
 }
 
 /**
- * Lets a writer go that waits at a FIFO left behind by a process that died, and removes the FIFO: its open returns, its
- * writes fail. Nothing happens where there is none.
+ * Unblocks a writer that waits on a dead process's FIFO, and removes the FIFO if it exists. The writer's open returns
+ * and its writes fail.
  */
 export function releaseWriter(path: string): void {
   try {
@@ -178,7 +177,7 @@ export function releaseWriter(path: string): void {
 
 /** Returns a reader of the new FIFO. */
 async function makeFifo(entry: string, mode: number): Promise<number> {
-  // Not `mkfifo -m`, which sets the mode by name afterwards. The child has none of our descriptors, so it is shown ours.
+  // Not `mkfifo -m`, which sets the mode by name afterwards. The child has none of our descriptors, so it uses our /proc entry.
   await run("mkfifo", [entry.replace(/^\/proc\/self\//, `/proc/${process.pid}/`)]);
   const reader = openSync(entry, AS_READER);
   try {

@@ -1,27 +1,27 @@
 /**
- * The checkpoint primitive: stop the guest at a boundary, let the caller copy memory, take the device state, go on.
+ * The checkpoint primitive: stop the guest at a boundary, let the caller copy memory, save the device state, resume.
  *
  * One QMP command does the stopping, saving and starting: `xen-save-devices-state live=false` on the running guest, into
- * a FIFO that holds its writer (blocking-pipe.ts). QEMU stops the virtual CPUs, drains and flushes the disks, opens the file,
- * writes the state, closes the file and starts the guest. So the two sides meet twice:
+ * a FIFO that blocks its writer (blocking-pipe.ts). QEMU stops the virtual CPUs, drains and flushes the disks, opens the file,
+ * writes the state, closes the file and starts the guest. There are two synchronization points:
  *
- * - QEMU's open tells that everything is stopped and drained: `whileStopped` runs then, while QEMU gathers its state.
+ * - QEMU's open signals that everything is stopped and drained: `whileStopped` runs then, while QEMU gathers its state.
  * - QEMU's writes block until the pipe is drained, which begins only after `whileStopped` has returned. QEMU can neither
  *   close the file nor start the guest before.
  *
  * Contract:
- * - The guest does not run from the moment `whileStopped` is called until it has returned. Should that ever not have been
- *   so, capture fails with HoldBroken.
- * - capture settles once. After a failure the guest runs on its own accord (or will, after StopTimedOut or SaveTimedOut,
+ * - The guest does not run from the moment `whileStopped` is called until it has returned. If that guarantee was
+ *   violated, capture fails with HoldBroken.
+ * - capture settles once. After a failure the guest resumes automatically (or will, after StopTimedOut or SaveTimedOut,
  *   as soon as QEMU gets that far), and the pages that `whileStopped` copied count as dirty again.
  * - A guest that was not running before (paused, I/O error) is captured as it is and stays stopped; one that sleeps stays asleep
  *   (guest-sleep.ts).
- * - When this process dies QEMU's write fails, the command fails, and the guest goes on. Only if it dies after sending the
+ * - When this process dies QEMU's write fails, the command fails, and the guest resumes. Only if it dies after sending the
  *   command and before QEMU's open does QEMU wait for a reader: the next process calls `releaseWriter` with the same path
  *   before it connects to the monitor (`Checkpointer.open` is too late: the monitor would not answer).
  *
- * The pipe's capacity (the room) lets QEMU gather its state in parallel with `whileStopped`. It is one page for the first
- * capture, and then as large as possible below the smallest state seen. That QEMU had to write more than the room is the
+ * The pipe's capacity lets QEMU gather its state in parallel with `whileStopped`. It is one page for the first
+ * capture, and then as large as possible below the smallest state seen. That QEMU had to write more than the capacity is the
  * proof that QEMU was blocked; it is checked each time.
  *
  * The stop flushes the disks: a host disk that takes 50 ms for an fdatasync makes that stop 50 ms long, whatever the way of
@@ -56,14 +56,14 @@ export type Capture = {
     readonly copyMs: number;
     /** From then until QEMU had written its state, which is when it starts the guest. */
     readonly saveMs: number;
-    /** Until QEMU's answer was here; the guest runs meanwhile. */
+    /** From then until QEMU's response arrived. The VM is already running. */
     readonly answerMs: number;
-    /** stop + copy + save: how long the guest stood still, at most. */
+    /** stop + copy + save: an upper bound of the pause. */
     readonly pauseMs: number;
   };
 };
 
-/** Allocates room for any device state. A state has 0.1 to 0.5 MiB, and the untouched rest costs nothing. */
+/** Allocates a buffer for any device state. A state has 0.1 to 0.5 MiB, and the untouched rest costs nothing. */
 export const allocateState = (): Buffer => Buffer.allocUnsafeSlow(16 * 1024 * 1024);
 
 type CaptureOrder = {
@@ -88,15 +88,15 @@ const SECTION_FOOTER = 0x7e;
 const FOOTER_BYTES = 5;
 
 /**
- * Number of the section that a state ends with; QEMU counts them up and lays the newest device's last, so another number
- * says that a device may have come or gone. 0 where a machine is too old to write section footers.
+ * The id of a state's last section. QEMU assigns ids in order and writes the newest device last, so a different id
+ * indicates a possible hotplug. Returns 0 for machine types without section footers.
  */
 export function readLastSection(state: Buffer, stateBytes: number): number {
   const footer = stateBytes - 1 - FOOTER_BYTES;
   return footer > 0 && state[footer] === SECTION_FOOTER ? state.readUInt32BE(footer + 1) : 0;
 }
 
-/** One command under way, and how far QEMU and the pool's thread have got with it. */
+/** The progress of one save command, in QEMU and in the pool thread. */
 class Attempt {
   readonly opened: Promise<void>;
   readonly answer: Promise<unknown>;
@@ -126,7 +126,7 @@ export class Checkpointer {
   #primed: PrimedCommand<unknown>;
   readonly #discarded = Buffer.alloc(0);
   #stateBytesMin = 0;
-  /** A capture under way, or one that was given up and that QEMU has still to end. */
+  /** A capture in progress, or an abandoned one that QEMU has not finished. */
   #attempt: Attempt | undefined;
   #letGoing: Promise<void> | undefined;
   #closed = false;
@@ -149,7 +149,7 @@ export class Checkpointer {
   }
 
   /**
-   * Makes the FIFO, a fresh one whatever is at that path; QEMU must reach it under the same path or `pathInQemu`, `mode` is
+   * Creates the FIFO, replacing any file at that path; QEMU must reach it under the same path or `pathInQemu`, `mode` is
    * for a QEMU that runs as another user. Captures take a thread of libuv's pool for as long as the stop lasts: a process that reads
    * disks through the pool as well sets UV_THREADPOOL_SIZE above the number of its reads.
    */
@@ -167,12 +167,12 @@ export class Checkpointer {
     return new Checkpointer(qmp, { pipe, sleep }, options.pathInQemu ?? fifoPath);
   }
 
-  /** Whether a capture of ours is under way: the guest's stops and starts are its doing then. */
+  /** True during a capture, which then accounts for STOP and RESUME events. */
   get isCapturing(): boolean {
     return this.#attempt !== undefined;
   }
 
-  /** See the head of this file. The state is in `state` from byte 0. The guest stands still for `holdMs` longer than it has to. */
+  /** See the contract above. Writes the device state to the start of `state`. `holdMs` extends the pause. */
   async capture(
     whileStopped: () => void,
     state: Buffer,
@@ -181,7 +181,7 @@ export class Checkpointer {
     assert(!this.#closed, "capture on a closed checkpointer");
     const needsRest = this.#sleep.isDisturbed && (await this.#sleep.needsRest());
     if (this.#attempt !== undefined) {
-      throw new CheckpointFailure({ code: "CheckpointBusy" }, "the checkpoint before has not ended; wait for it");
+      throw new CheckpointFailure({ code: "CheckpointBusy" }, "the previous checkpoint has not finished; wait for it");
     }
     const roomBytes = this.#pipe.limitCapacity(this.#stateBytesMin * ROOM_SHARE);
     const opened = this.#pipe.opened();
@@ -216,7 +216,7 @@ export class Checkpointer {
     return saved.finally(() => rested);
   }
 
-  /** Removes the FIFO, once QEMU is through with a capture that is under way. Close the monitor only after this. */
+  /** Removes the FIFO, once QEMU has finished any capture in progress. Close the monitor only after this. */
   async close(): Promise<void> {
     if (this.#closed) {
       return;
@@ -237,7 +237,7 @@ export class Checkpointer {
     try {
       how.whileStopped();
     } catch (error) {
-      copyFailure = { error }; // QEMU has to be let go first.
+      copyFailure = { error }; // QEMU has to be unblocked first.
     }
     if (how.holdMs !== undefined && how.holdMs > 0) {
       await sleep(how.holdMs);
@@ -261,7 +261,7 @@ export class Checkpointer {
     return { stateBytes, phases };
   }
 
-  /** Waits, without a limit, until neither QEMU nor the pool has to do with a given-up capture; never rejects. */
+  /** Waits without a timeout until QEMU and the pool thread have finished an abandoned capture. Never rejects. */
   async #letGo(attempt: Attempt): Promise<void> {
     await Promise.race([attempt.opened, attempt.answered]);
     if (!attempt.isOpened) {
@@ -301,7 +301,7 @@ export class Checkpointer {
     if (stateBytes < 8 || state.readUInt32BE(0) !== STREAM_MAGIC || state[stateBytes - 1] !== STREAM_END) {
       throw new CheckpointFailure(
         { code: "StateMalformed", stateBytes },
-        `what QEMU saved is no whole device state (${stateBytes} bytes); does something else write into the FIFO?`,
+        `QEMU saved an incomplete device state (${stateBytes} bytes); does something else write into the FIFO?`,
       );
     }
     this.#stateBytesMin = this.#stateBytesMin === 0 ? stateBytes : Math.min(this.#stateBytesMin, stateBytes);
@@ -319,13 +319,13 @@ async function waitForStop(attempt: Attempt, timeoutMs: number): Promise<void> {
   }
   throw new CheckpointFailure(
     { code: "StopTimedOut", afterMs: timeoutMs },
-    `QEMU did not stop within ${timeoutMs} ms; a disk or a mirror's target hangs: end the mirror, look at the disk`,
+    `QEMU did not stop within ${timeoutMs} ms; a disk or a mirror's target hangs: stop the mirror and check the disk`,
   );
 }
 
 function holdBroken(stateBytes: number, roomBytes: number): CheckpointFailure {
   return new CheckpointFailure(
     { code: "HoldBroken", stateBytes, roomBytes },
-    `QEMU was not blocked while memory was copied (${stateBytes} bytes of state, room for ${roomBytes}); capture again`,
+    `QEMU was not blocked while memory was copied (${stateBytes} bytes of state, pipe capacity ${roomBytes}); capture again`,
   );
 }

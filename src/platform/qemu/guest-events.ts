@@ -1,24 +1,23 @@
 /**
- * What happens to the guest that is not a checkpoint of ours, as typed events.
+ * Typed VM lifecycle events from QMP, excluding those of our own checkpoints.
  *
- * STOP and RESUME of our own (own-stops.ts) are left out; any other is reported, for somebody paused the guest, or QEMU
- * did. Why it stopped is told by the run state, which is for the reader to query. Where the preload shim swallows STOP and
- * RESUME of checkpoints there is nothing to leave out, and the same holds.
+ * Our own STOP and RESUME events (own-stops.ts) are filtered out, unless the shim has already hidden them. All others
+ * are reported; query the run state for the cause.
  *
- * A stop of our own begins and ends while its command is under way. Somebody else's may happen just then as well: a STOP
- * without its RESUME by the time of the answer is not ours, nor is a RESUME without a STOP before it.
+ * Our own pause starts and ends while its command is in flight, but an external one can overlap with it. A STOP without
+ * a RESUME by the time of the response is external, and so is a RESUME without a preceding STOP.
  */
 import { hasOwnStop, waitForOwnStops } from "./own-stops.ts";
 import { type QmpClient, type QmpEvent } from "./qmp-client.ts";
 
 export type GuestEvent =
-  /** Somebody else, or QEMU itself, stopped the guest. */
+  /** Another client, or QEMU itself, paused the VM. */
   | { readonly tag: "stopped" }
   | { readonly tag: "resumed" }
   /** The guest was suspended to memory. Suspending to disk is reported as a shutdown. */
   | { readonly tag: "fellAsleep" }
   | { readonly tag: "wokeUp" }
-  /** Somebody pressed its power button, from outside. */
+  /** The ACPI power button was pressed. */
   | { readonly tag: "powerButtonPressed" }
   /** `byGuest`: a shutdown from inside, else a quit, a signal or the like. `reason` in QEMU's words. */
   | { readonly tag: "shutDown"; readonly byGuest: boolean; readonly reason: string }
@@ -38,7 +37,7 @@ export type GuestEvent =
   /** A device was unplugged or memory resized: the machine's layout is to be read again. */
   | { readonly tag: "devicesChanged"; readonly what: string };
 
-/** Calls the listener with each event; returns how to end that. */
+/** Calls the listener with each event; returns a function that unsubscribes. */
 export function watchGuest(qmp: QmpClient, listener: (event: GuestEvent) => void): () => void {
   /** A STOP that has had no RESUME yet and may turn out to be our own. */
   let openStop: QmpEvent | undefined;
@@ -68,7 +67,7 @@ export function watchGuest(qmp: QmpClient, listener: (event: GuestEvent) => void
   };
 }
 
-/** One parser for each event that says something of the guest; the rest of QEMU's events are about jobs and the like. */
+/** Parsers for the events that concern the VM. Others, such as job events, are ignored. */
 const PARSERS: Readonly<Record<string, (data: QmpEvent["data"]) => GuestEvent>> = {
   STOP: () => ({ tag: "stopped" }),
   RESUME: () => ({ tag: "resumed" }),

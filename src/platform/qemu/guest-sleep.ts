@@ -1,17 +1,17 @@
 /**
- * A guest that sleeps (ACPI S3) through its checkpoints: it stays asleep, can be woken, and is still asleep after a takeover.
+ * ACPI S3 support for checkpoints: a suspended VM stays suspended, can be woken, and is still suspended after a failover.
  *
- * From QEMU 9.0 on a save takes a sleeping machine out of `suspended` and leaves it in `save-vm`, from where nothing wakes it;
- * `cont` puts it back to sleep. The saved state records that it sleeps, so the standby's `cont` does the same.
+ * Since QEMU 9.0, a save moves a VM from `suspended` to `save-vm`, where it cannot be woken; `cont` suspends it again.
+ * The saved state records the suspension, so the standby's `cont` does the same.
  *
- * Before 9.0 a save leaves it asleep, but the state says that it runs: loaded, its processors would wait for ever for a sleep
- * that has begun already. And its clocks run on while it sleeps, so what is saved of them is their distance from this host's. Both
- * are corrected here. A machine loaded asleep has its clocks and devices stopped until it is started, which waking it does not do:
- * hence the stop and start when it wakes.
+ * Before 9.0, a save leaves the VM suspended but records it as running. After a load, its vCPUs would wait forever for
+ * a suspend that has already happened. Its clocks also keep running, so they are saved as offsets from this host's.
+ * Both are corrected here. A VM that is loaded suspended has its clocks and devices stopped, and a wakeup does not
+ * start them, so `stop` and `cont` follow.
  *
  * The run state is in the section `globalstate`. Its name is followed by the instance and version (u32 each), the
- * length of the run state's name with its zero (u32), that name in 32 bytes, and from 9.0 on two bytes: 1, and 1 when
- * the guest sleeps.
+ * length of the run state's name with its NUL (u32), that name in 32 bytes, and since 9.0 two bytes: 1, and 1 if
+ * suspended.
  */
 import { sendOwnStop } from "./own-stops.ts";
 import { type QmpClient } from "./qmp-client.ts";
@@ -27,7 +27,7 @@ export class GuestSleep {
   readonly #qmp: QmpClient;
   readonly #isSaved: boolean;
   #isAsleep: boolean;
-  /** Where the section was last; it rarely moves. */
+  /** The section's last offset, which rarely changes. */
   #sectionAt = 0;
   /** The guest's clocks in the last state that was saved while it was awake. */
   #clocks: Pick<SavedClocks, "ticks" | "ns"> = { ticks: 0n, ns: 0n };
@@ -54,7 +54,7 @@ export class GuestSleep {
     return new GuestSleep(qmp, status === "suspended" || status === "save-vm");
   }
 
-  /** Whether a save may take the guest out of its sleep for good. */
+  /** True if a save may leave the suspended VM in `save-vm`. */
   get isDisturbed(): boolean {
     return this.#isAsleep && this.#isSaved;
   }

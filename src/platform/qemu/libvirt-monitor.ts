@@ -20,7 +20,7 @@ const PROCEDURES = {
   watch: { name: "the events of QEMU", program: QEMU, number: 4 },
   event: { name: "an event", program: QEMU, number: 6 },
 } satisfies Record<string, Procedure>;
-/** What follows the name in a reference to a domain: its uuid and its id. */
+/** The uuid and id that follow the name in a domain reference. */
 const DOMAIN_TAIL_BYTES = 20;
 
 export type LibvirtPlace = {
@@ -45,7 +45,7 @@ export class LibvirtMonitor {
   static async open({ socketPath, isSystem, domain }: LibvirtPlace): Promise<LibvirtMonitor> {
     const connection = new LibvirtConnection(socketPath);
     try {
-      // A daemon that runs as root lets root in without polkit, but only after this question.
+      // A daemon that runs as root lets root in without polkit, but only after this call.
       await connection.call(PROCEDURES.authenticate, encodeXdr());
       await connection.call(PROCEDURES.open, encodeXdr(1, isSystem ? "qemu:///system" : "qemu:///session", 0));
       const found = await connection.call(PROCEDURES.lookUp, encodeXdr(domain));
@@ -56,15 +56,12 @@ export class LibvirtMonitor {
     }
   }
 
-  /** Resolves with why the connection has ended. */
+  /** Resolves with the close reason. */
   get closed(): Promise<string> {
     return this.#connection.closed;
   }
 
-  /**
-   * The domain's XML as it runs. It is not the migratable form, which says host-model in place of the processor that
-   * the guest got.
-   */
+  /** The live domain XML. The migratable form would have host-model instead of the VM's actual CPU. */
   async readDomain(): Promise<string> {
     return (await this.#connection.call(PROCEDURES.describe, encodeXdr(this.#domain, 0))).text();
   }
@@ -85,7 +82,7 @@ export class LibvirtMonitor {
     return value;
   }
 
-  /** An event may come before or after the answer to the command that caused it. */
+  /** An event may come before or after the response to the command that caused it. */
   async watch(onEvent: (event: QmpEvent) => void): Promise<void> {
     this.#connection.onMessage = ({ program, number }, body) => {
       if (program === PROCEDURES.event.program && number === PROCEDURES.event.number) {

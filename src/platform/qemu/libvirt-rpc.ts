@@ -1,6 +1,6 @@
 /**
- * One connection to a libvirt daemon, by its own protocol (https://libvirt.org/kbase/internals/rpc.html), which libvirt keeps stable.
- * No program of the pod is run for this, and a command costs no start of a process.
+ * Client for libvirt's RPC protocol (https://libvirt.org/kbase/internals/rpc.html), which libvirt keeps stable.
+ * It runs no executable from the pod, and needs no process per command.
  *
  * A packet is XDR: its length with these four bytes, then program, version, procedure, type, serial and status, each a big-endian
  * u32, then the arguments. A string is its length and its bytes, padded to four. An optional value has a u32 before it that is 0
@@ -81,9 +81,9 @@ export class XdrReader {
 type Pending = PromiseWithResolvers<XdrReader> & { readonly procedure: string };
 
 export class LibvirtConnection {
-  /** Gets what the daemon sends unasked. */
+  /** Called for the daemon's asynchronous messages. */
   onMessage: (procedure: Omit<Procedure, "name">, body: XdrReader) => void = () => undefined;
-  /** Resolves with why the connection has ended. */
+  /** Resolves with the close reason. */
   readonly closed: Promise<string>;
   readonly socket: Socket;
   readonly #pending = new Map<number, Pending>();
@@ -142,7 +142,7 @@ export class LibvirtConnection {
   }
 
   #sayClosed(procedure: string): LibvirtFailure {
-    const says = `libvirt in the instance's pod cannot be asked: ${this.#closedWhy ?? ""}`;
+    const says = `libvirt in the VMI's pod is unreachable: ${this.#closedWhy ?? ""}`;
     return new LibvirtFailure({ code: "LibvirtClosed", procedure }, says);
   }
 

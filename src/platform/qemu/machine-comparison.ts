@@ -1,6 +1,6 @@
 /**
- * What has to be equal for one QEMU to load the state of another. The loading QEMU finds a difference only at the end of a migration,
- * when the guest stands still already.
+ * Migration compatibility check between two QEMUs. QEMU itself detects a mismatch only at the end of a migration, when
+ * the VM is already paused.
  */
 import { parseRamBlocks, readDevices } from "./machine.ts";
 import { type QmpCommander } from "./qmp-commands.ts";
@@ -9,14 +9,14 @@ import { readMachineType } from "./standby.ts";
 
 const NAMED_MAX = 4;
 
-/** One line for people about the machine's type, and one about each RAM block and each device. */
+/** One readable line each for the machine type, the RAM blocks and the devices. */
 export async function listMachineFacts(qmp: QmpCommander): Promise<readonly string[]> {
   const blocks = parseRamBlocks(await qmp.execute("human-monitor-command", { "command-line": "info ramblock" }), []);
   const facts = [
     `machine type ${await readMachineType(qmp)}`,
     ...blocks.map(({ name, bytes }) => `memory ${name} of ${bytes} bytes`),
   ];
-  // query-pci does not do: a machine that has never run has no numbers for the buses behind its bridges.
+  // query-pci is unsuitable: a machine that has never run has no numbers for the buses behind its bridges.
   for (const { path, model } of await readDevices(qmp)) {
     const [bus, address] = [await readProperty(qmp, path, "parent_bus"), await readProperty(qmp, path, "addr")];
     facts.push(`${model} ${lastOf(path)} on ${lastOf(bus)} at ${address}`);
@@ -38,7 +38,7 @@ async function readProperty(qmp: QmpCommander, path: string, property: string): 
   }
 }
 
-/** The first differences, for people; undefined if there are none. */
+/** Describes the first differences; undefined if there are none. */
 export function compareMachineFacts(running: readonly string[], other: readonly string[]): string | undefined {
   const name = (these: readonly string[], those: readonly string[], whose: string): readonly string[] => {
     const known = new Set(those);

@@ -1,4 +1,4 @@
-/** What QEMU 7.2 and 10.0 print, taken from them. The whole of it against live QEMUs is in test/contract/qemu-machine.test.ts. */
+/** Recorded output of QEMU 7.2 and 10.0. test/contract/qemu-machine.test.ts tests against live QEMUs. */
 import { describe, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -81,7 +81,7 @@ describe("RAM blocks", () => {
   });
 });
 
-test("network cards: a line for each queue, hubs left out", () => {
+test("NICs: a line for each queue, hubs left out", () => {
   expect(parseNics(NETWORK)).toEqual([
     { netdev: "t0", type: "tap", queues: 2, mac: "52:54:00:12:34:57", fd: undefined, interfaceName: "tap0" },
     { netdev: "u0", type: "user", queues: 1, mac: "52:54:00:12:34:58", fd: undefined, interfaceName: undefined },
@@ -102,7 +102,7 @@ test("disks: by drive or node name, empty drives left out, firmware told apart",
   expect(codeFlash).toMatchObject({ isFirmware: true, isReadOnly: true });
 });
 
-test("a QEMU without a command that is needed is an obstacle that names the command and the remedy", async () => {
+test("a QEMU without a command that is needed is a blocker that names the command and the remedy", async () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-machine-"));
   const fake = await FakeQemu.listen(join(directory, "qmp"));
   const names = ["xen-save-devices-state", "blockdev-add", "migrate-incoming"];
@@ -148,7 +148,7 @@ describe("devices", () => {
     expect(describeDeviceChange(before, after)).toEqual(says);
   });
 
-  test("are counted by what they are, not by what they are called", () => {
+  test("are counted by model, not by name", () => {
     const other = { path: "/machine/peripheral/ua-disk", model: disk.model };
     expect(countModels([card, disk, other])).toEqual([
       { model: "virtio-blk-pci", count: 2 },
@@ -157,7 +157,7 @@ describe("devices", () => {
   });
 });
 
-describe("who else writes into guest memory, or keeps what is not copied", () => {
+describe("devices with untracked memory writes or unreplicated state", () => {
   test.each([
     ["vhost-user-fs-pci", "DeviceWritesMemoryFromOutside"],
     ["vhost-user-blk-pci", "DeviceWritesMemoryFromOutside"],
@@ -185,7 +185,7 @@ describe("who else writes into guest memory, or keeps what is not copied", () =>
     },
   );
 
-  test("a card that another process serves looks ordinary; its netdev tells", () => {
+  test("a NIC that another process serves is detected by its netdev", () => {
     const text =
       "net0: index=0,type=nic,model=virtio-net-pci,macaddr=52:54:00:12:34:56\n \\ n0: index=0,type=vhost-user,\n";
     expect(listNicObstacles(parseNics(text))).toMatchObject([{ code: "DeviceWritesMemoryFromOutside" }]);

@@ -1,17 +1,17 @@
 /**
- * What the machine inside of one QEMU is: version, RAM blocks, disks, network cards; and what of it cannot be protected.
+ * Machine inventory of a QEMU: version, RAM blocks, disks, NICs, and the blockers that prevent protection.
  *
- * RAM blocks come from the human monitor's `info ramblock`, which QMP has no like of: name, page size, offset
- * (ram_addr_t), used and total size, and from QEMU 8 on the host address.
+ * RAM blocks come from HMP's `info ramblock`, which has no QMP equivalent: name, page size, offset (ram_addr_t), used
+ * and total size, and since QEMU 8 the host address.
  *
- * All of them have to be copied, ROMs included. A QEMU that waits for a migration leaves the firmware's block (pc.bios) and
- * others empty, as they come with the stream; a guest taken over without them runs, until it restarts, and then for ever
- * hangs (tried). ACPI tables (`/rom@etc/...`) are written by QEMU when the firmware has laid out PCI and asks for them.
- * The pflash with UEFI's variables is also a drive, but no disk that needs a mirror: QEMU writes the whole block to its
- * file when a loaded guest is started. Only a pflash on a read-only drive is left out: QEMU reads it from there.
+ * All blocks must be copied, including ROMs. A QEMU that waits for a migration leaves pc.bios and others empty. Without
+ * them a VM runs after a failover, but hangs at its next reboot (tested). QEMU writes the ACPI tables (`/rom@etc/...`)
+ * when the firmware requests them after PCI setup. The pflash with the UEFI variables is a drive but needs no mirror,
+ * because QEMU writes the whole block to its file when a loaded VM starts. Only a read-only pflash is skipped, because
+ * QEMU reads it from its drive.
  *
- * Obstacles are what a checkpoint would silently get wrong: memory written by other processes, state that QEMU cannot
- * save, disks that a raw copy does not cover. They are reported all at once.
+ * A blocker is anything that a checkpoint would silently get wrong: memory written by other processes, state that QEMU
+ * cannot save, or disks that a raw copy does not cover. All are reported together.
  */
 import { type MachineCpu, readCpu } from "./machine-cpu.ts";
 import { type BlockDevice, type QmpCommander, type RunState } from "./qmp-commands.ts";
@@ -27,11 +27,11 @@ export type ListedRamBlock = {
   readonly usedBytes: number;
   /** The block's address in QEMU's address space, if QEMU reports it. */
   readonly address: bigint | undefined;
-  /** The content of a read-only drive that both sides have: need not be copied. */
+  /** True for the content of a read-only drive that both replicas have. It is not copied. */
   readonly isConstant: boolean;
 };
 export type MachineDisk = {
-  /** The name of its -drive, or its node name: what a mirror takes. */
+  /** Its -drive name or node name, as passed to blockdev-mirror. */
   readonly device: string;
   readonly node: string;
   readonly qdev: string;
@@ -39,7 +39,7 @@ export type MachineDisk = {
   readonly path: string;
   readonly bytes: number;
   readonly isReadOnly: boolean;
-  /** QEMU goes past the page cache. */
+  /** QEMU bypasses the page cache. */
   readonly isDirect: boolean;
   /** The disk is a pflash, which is copied with the RAM block of the same name. */
   readonly isFirmware: boolean;
@@ -48,7 +48,7 @@ export type MachineNic = {
   readonly netdev: string;
   readonly type: string;
   readonly queues: number;
-  /** The MAC address of the card that this netdev serves. */
+  /** The MAC address of the NIC that this netdev serves. */
   readonly mac: string | undefined;
   /** QEMU's descriptor for a tap's first queue. A tap that was given by name has `interfaceName` instead. */
   readonly fd: number | undefined;
@@ -67,7 +67,7 @@ export type Machine = {
   readonly nics: readonly MachineNic[];
   /** The devices that QEMU was started with, and those plugged in since. */
   readonly devices: readonly MachineDevice[];
-  /** Every obstacle but those that depend on how output is held; see listObstacles. */
+  /** All blockers except those that depend on the output buffering method; see `listObstacles`. */
   readonly obstacles: readonly Obstacle[];
 };
 export type Obstacle = {
@@ -81,7 +81,7 @@ export type Obstacle = {
     | "DiskNotRaw"
     | "MultiqueueNeedsTheShim"
     | "VhostInUse";
-  /** For people: what it is and what to do. */
+  /** The problem and its fix. */
   readonly message: string;
 };
 
@@ -89,7 +89,7 @@ const COMMANDS = ["xen-save-devices-state", "blockdev-mirror", "blockdev-add", "
 const FIRMWARE_QDEV = /^[/]machine[/](system[.]flash\d+)$/;
 /** Protocol drivers whose bytes are the disk's bytes. */
 const RAW_DRIVERS = new Set(["raw", "file", "host_device"]);
-/** They let hardware, or another process, fill guest memory past the page table. */
+/** Drivers that let hardware or another process write guest memory, bypassing QEMU's page table. */
 const BYPASSING_DRIVERS =
   /^(nvme|nvme-io_uring|virtio-blk-v[a-z-]+):|"driver": *"(nvme|nvme-io_uring|virtio-blk-v[a-z-]+)"/;
 
@@ -122,7 +122,7 @@ export async function readMachine(qmp: QmpClient): Promise<Machine> {
   };
 }
 
-/** Returns all obstacles. Without the shim QEMU's own queues hold the output, which adds some. */
+/** Returns all blockers. Without the shim QEMU's own queues hold the output, which adds some. */
 export function listObstacles(machine: Machine, options: { readonly hasShim: boolean }): readonly Obstacle[] {
   if (options.hasShim) {
     return machine.obstacles;
@@ -131,7 +131,7 @@ export function listObstacles(machine: Machine, options: { readonly hasShim: boo
     .filter(({ queues }) => queues > 1)
     .map(({ netdev, queues }): Obstacle => ({
       code: "MultiqueueNeedsTheShim",
-      message: `${netdev} has ${queues} queues, QEMU's filters take one: start QEMU with the twinrun shim, or use queues=1`,
+      message: `${netdev} has ${queues} queues, but QEMU's filters support only one: start QEMU with the twinrun shim, or use queues=1`,
     }));
   return [...machine.obstacles, ...multiqueue];
 }
@@ -146,7 +146,7 @@ export function parseRamBlocks(text: string, disks: readonly MachineDisk[]): rea
     throw QmpFailure.malformed("info ramblock has no heading");
   }
   return lines.map((line) => {
-    // The name may hold blanks (it begins with a device's id), so it is what stands before the page size.
+    // The name starts with a device id and may contain spaces, so it extends up to the page size.
     const fields = /^\s*(.+?)\s+\d+ [KMG]iB\s+(0x\S+)\s+(0x\S+)\s+(0x\S+)(?:\s+(0x\S+)\s+(?:ro|rw))?\s*$/.exec(line);
     const [, name, offset, usedBytes, bytes, address] = fields ?? [];
     if (name === undefined) {
@@ -187,7 +187,7 @@ export function parseDisks(devices: readonly BlockDevice[]): readonly MachineDis
 
 const NET_CLIENT = /^\s*(?:\\ )?(\S+): index=\d+,type=([a-z-]+)(.*)$/gm;
 
-/** `info network`: one line for each queue, those of a card's peer begin with a backslash. */
+/** `info network`: one line for each queue, those of a NIC's peer begin with a backslash. */
 export function parseNics(text: string): readonly MachineNic[] {
   const nics = new Map<string, MachineNic>();
   let mac: string | undefined;
@@ -231,7 +231,7 @@ export async function readDevices(qmp: QmpCommander): Promise<readonly MachineDe
   return devices;
 }
 
-/** What was plugged in or taken out, for people; undefined when nothing was. */
+/** Describes the plugged and unplugged devices; undefined if there are none. */
 export function describeDeviceChange(
   before: readonly MachineDevice[],
   after: readonly MachineDevice[],
@@ -242,7 +242,7 @@ export function describeDeviceChange(
       .map(({ path, model }) => `${model} ${path.slice(path.lastIndexOf("/") + 1)}`);
   const parts = [
     { devices: list(after, before), verb: "plugged in" },
-    { devices: list(before, after), verb: "taken out" },
+    { devices: list(before, after), verb: "unplugged" },
   ];
   const said = parts
     .filter(({ devices }) => devices.length > 0)
@@ -250,7 +250,7 @@ export function describeDeviceChange(
   return said.length === 0 ? undefined : said.join(", ");
 }
 
-/** How many there are of each model, sorted: what has to be equal on both sides, whatever each calls them. */
+/** Sorted device counts by model. They must match between replicas, regardless of device names. */
 export function countModels(devices: readonly MachineDevice[]): readonly { model: string; count: number }[] {
   const models = devices.map(({ model }) => model).sort();
   return [...new Set(models)].map((model) => ({ model, count: models.filter((other) => other === model).length }));
@@ -266,27 +266,27 @@ async function listDeviceObstacles(qmp: QmpClient, devices: readonly MachineDevi
 
 type DeviceRule = { readonly models: RegExp; readonly code: Obstacle["code"]; readonly says: string };
 
-/** Devices that are an obstacle whatever they are set to. */
+/** Devices that block protection in any configuration. */
 const DEVICE_RULES: readonly DeviceRule[] = [
   {
     models: /^vhost-user-|^vhost-vdpa|^vhost-scsi|^ivshmem|^pvrdma$/,
     code: "DeviceWritesMemoryFromOutside",
-    says: "another process, or hardware, writes guest memory unseen; use a virtio device of QEMU's own",
+    says: "another process or hardware makes untracked writes to the VM's memory; use a virtio device that QEMU emulates",
   },
   {
     models: /^vfio-|^usb-host$|^u2f-passthru$|^vhost-vsock|^scsi-(generic|block)$/,
     code: "DeviceIsOfTheHost",
-    says: "it is hardware of this host and cannot follow to another; remove it",
+    says: "it is host hardware and cannot fail over; remove it",
   },
   {
     models: /^virtio-9p/,
     code: "DeviceIsOfTheHost",
-    says: "its files are this host's and cannot follow to another; use a disk, or a file server over the network",
+    says: "its files are on this host and cannot fail over; use a disk or a network file server",
   },
   {
     models: /^virtio-pmem|^nvdimm$/,
     code: "DeviceStateIsElsewhere",
-    says: "what it holds lasts in a file that is not copied as disks are; use a disk",
+    says: "its content is stored in a file that is not replicated; use a disk",
   },
   {
     models: /^tpm-/,
@@ -296,7 +296,7 @@ const DEVICE_RULES: readonly DeviceRule[] = [
   {
     models: /^virtio-mem/,
     code: "MemoryHotplug",
-    says: "it gives the guest memory and takes it away; give the guest all its memory from the start",
+    says: "it hotplugs memory; give the VM all its memory at startup",
   },
 ];
 
@@ -308,17 +308,17 @@ export function judgeDevice({ path, model }: MachineDevice): readonly Obstacle[]
   }));
 }
 
-/** Looks at the netdevs, because the card in front of a vhost-user or vDPA netdev is an ordinary one. */
+/** Checks the netdevs, because the NIC of a vhost-user or vDPA netdev looks ordinary. */
 export function listNicObstacles(nics: readonly MachineNic[]): readonly Obstacle[] {
   return nics
     .filter(({ type }) => /^vhost-(user|vdpa)$/.test(type))
     .map(({ netdev, type }) => ({
       code: "DeviceWritesMemoryFromOutside",
-      message: `${netdev} is served outside of QEMU (${type}), by who writes guest memory unseen; use a tap`,
+      message: `${netdev} is served outside of QEMU (${type}), so its writes to the VM's memory are not tracked; use a tap`,
     }));
 }
 
-/** Asks the running device, because no property of the card or its netdev shows that the kernel serves its rings. */
+/** Queries the running device, because no property of the NIC or its netdev shows that the kernel serves its rings. */
 async function listVhost(qmp: QmpClient, path: string, device: string): Promise<readonly Obstacle[]> {
   if (!device.startsWith("virtio-net")) {
     return [];
@@ -328,7 +328,7 @@ async function listVhost(qmp: QmpClient, path: string, device: string): Promise<
     ? [
         {
           code: "VhostInUse",
-          message: `${path} uses vhost, which writes guest memory unseen; set vhost=off on its netdev`,
+          message: `${path} uses vhost, whose writes to the VM's memory are not tracked; set vhost=off on its netdev`,
         },
       ]
     : [];
@@ -349,7 +349,7 @@ async function listMigrationBlockers(qmp: QmpClient, status: RunState): Promise<
   const info = await qmp.execute("query-migrate", {});
   return (info["blocked-reasons"] ?? []).map((reason) => ({
     code: "MigrationBlocked",
-    message: `QEMU cannot save this machine's state: ${reason}`,
+    message: `QEMU cannot save this VM's state: ${reason}`,
   }));
 }
 
@@ -358,7 +358,7 @@ export function listDiskObstacles(disks: readonly MachineDisk[]): readonly Obsta
     .filter(({ path }) => BYPASSING_DRIVERS.test(path))
     .map(({ device, path }): Obstacle => ({
       code: "DeviceWritesMemoryFromOutside",
-      message: `disk ${device} (${path}) is read into guest memory past QEMU, unseen; attach it as a block device of the host`,
+      message: `disk ${device} (${path}) bypasses QEMU, so its writes to the VM's memory are not tracked; attach it as a block device of the host`,
     }));
   const notRaw = disks
     .filter(({ driver, isReadOnly, isFirmware }) => !isReadOnly && !isFirmware && !RAW_DRIVERS.has(driver))

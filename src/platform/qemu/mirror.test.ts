@@ -1,4 +1,4 @@
-/** The order of commands, which a real QEMU punishes only now and then. The rest is in test/contract/qemu-mirror.test.ts. */
+/** Command order, since a wrong one crashes a real QEMU only occasionally. See also test/contract/qemu-mirror.test.ts. */
 import { expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -7,7 +7,7 @@ import { FakeQemu } from "../../../test/fixtures/replication/guest-qemu-fake.ts"
 import { DiskMirror } from "./mirror.ts";
 import { QmpClient } from "./qmp-client.ts";
 
-test("[mirror-pauses-guest] before QEMU 8.0 the guest stands still until its mirror is set up, and then goes on", async () => {
+test("[mirror-pauses-guest] before QEMU 8.0 the VM is paused until its mirror is set up, and then resumes", async () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-mirror-"));
   const fake = await FakeQemu.listen(join(directory, "qmp"));
   for (const name of ["query-block-jobs", "query-named-block-nodes"]) {

@@ -1,18 +1,18 @@
 /**
- * Every write of the guest to one disk goes to an NBD server of ours as well, before the guest is told that it is done.
+ * Synchronous disk mirror: each guest write also reaches our NBD server before it completes.
  *
  * QEMU side: a node `twinrun-target-N` (NBD client), a job `twinrun-mirror-N` (blockdev-mirror sync=none
- * copy-mode=write-blocking) and its filter `twinrun-filter-N` above the disk. N is the disk's place in the list of disks,
- * because node names have room for 31 characters only.
+ * copy-mode=write-blocking) and its filter `twinrun-filter-N` above the disk. N is the disk's index in the list of disks,
+ * because node names are limited to 31 characters.
  *
  * Contract:
  * - When start has resolved, every write the guest makes from then on, and each it made since start was called, is at the
- *   target when the guest is told that it is done; so when QEMU has stopped, none is under way.
- * - What the disk held before is not copied: that is the engine's, which can compare and skip.
+ *   target when it completes. So none is in flight once QEMU has paused the VM.
+ * - Existing data is not copied. The engine does that, because it can skip identical blocks.
  * - A target that fails (an error, a closed connection) never fails a guest's write. The job is paused then, each further
- *   write reaches the disk only, and `ended` tells; stop must be called all the same. After a closed connection QEMU looks for the
- *   target for `reconnectSeconds` before; writes wait meanwhile.
- * - A target that answers nothing blocks the guest's writes and, with them, QEMU's next stop and its main loop. Whoever
+ *   write reaches the disk only, and `ended` resolves; stop must still be called. After a disconnect QEMU first retries the
+ *   target for `reconnectSeconds`; writes wait meanwhile.
+ * - An unresponsive target blocks the guest's writes and, with them, QEMU's next stop and its main loop. Whoever
  *   serves the target closes the connection before it calls stop; a process that hangs has to be killed. `cut` breaks the
  *   connection from QEMU's end, out of band; that does not help when the socket's buffer is full, because QEMU then waits
  *   to write and does not see the hang-up of a unix socket (7.2 and 10.0).
@@ -22,12 +22,12 @@
  *
  * Why the guest is stopped for a moment to end a mirror, and why a failed target pauses the job (on-target-error=stop) and
  * does not end it: QEMU 7.2 to 10.0 free the job's memory without waiting for guest writes that are still being mirrored,
- * which corrupts the heap ("corrupted double-linked list", in 1 of 3 cancels with writes under way). Once all are drained,
+ * which corrupts the heap ("corrupted double-linked list", in 1 of 3 cancels with writes in flight). Once all are drained,
  * as they are when the guest is stopped, the job may go.
  *
  * Why it is stopped for a moment to begin one, too, before QEMU 8.0: a disk with a thread of its own uses the job before that is set
  * up, and QEMU dies. The second `stop` drains the disks once more, for which the job must have come to its first pause, and by then
- * it is set up; at the end of a mirror, for which the job must be through.
+ * it is set up; when a mirror is stopped, the same drain waits for the job to finish.
  *
  * Why copy-mode alone is not trusted before READY: until then QEMU copies what was written while the job was set up in
  * the background, in any order with the guest's.
@@ -42,14 +42,14 @@ import { ignoreRejection, QmpFailure } from "./qmp-failure.ts";
 export type MirrorOptions = {
   /** The disk's node name, or the device name of a -drive. */
   readonly device: string;
-  /** Its place in the list of disks. */
+  /** Its index in the list of disks. */
   readonly index: number;
   /** The unix socket of the NBD server. */
   readonly socketPath: string;
   readonly exportName?: string;
-  /** How long the guest's writes wait for a target that closed the connection, before they reach the disk alone; 0 by default. */
+  /** The time that writes wait for a disconnected target before they go to the disk alone; 0 by default. */
   readonly reconnectSeconds?: number;
-  /** Whether the target holds its answers back now. */
+  /** True while the target delays its responses as backpressure. */
   readonly isTargetFull: () => boolean;
 };
 export type MirrorEnd = { readonly tag: "stopped" } | { readonly tag: "failed"; readonly reason: string };
@@ -72,7 +72,7 @@ const STOP_TIMEOUT_MS = 5_000;
 export class DiskMirror {
   readonly index: number;
   readonly device: string;
-  /** When the mirror stopped mirroring, and why; never rejects. */
+  /** Resolves with the reason when mirroring ends. Never rejects. */
   readonly ended: Promise<MirrorEnd>;
   readonly #qmp: QmpClient;
   #isStopping = false;
@@ -112,7 +112,7 @@ export class DiskMirror {
     }
   }
 
-  /** Ends the mirror and removes its nodes. `cut` breaks the connection first and waits for nothing of the target. */
+  /** Ends the mirror and removes its nodes. `cut` breaks the connection first and does not wait for the target. */
   async stop(options: { readonly cut?: boolean } = {}): Promise<void> {
     this.#isStopping = true;
     if (options.cut === true) {
@@ -137,7 +137,7 @@ export async function removeLeftoverMirrors(qmp: QmpClient): Promise<number> {
   return indexes.size;
 }
 
-/** Returns the disk's place in the list of disks if `node` is a mirror's filter, and otherwise undefined. */
+/** Returns the disk's index in the list of disks if `node` is a mirror's filter, and otherwise undefined. */
 export function parseFilterIndex(node: string): number | undefined {
   return node.startsWith(FILTER_PREFIX) ? Number(node.slice(FILTER_PREFIX.length)) : undefined;
 }
@@ -172,7 +172,7 @@ async function removeMirror(qmp: QmpClient, index: number): Promise<void> {
     const reason = error instanceof Error ? error.message : String(error);
     throw new MirrorFailure(
       { code: "MirrorNotStopped", device: names.job, reason },
-      `the mirror ${names.job} does not end: ${reason}; the guest's writes may hang until QEMU is restarted`,
+      `the mirror ${names.job} did not stop: ${reason}; the VM's writes may hang until QEMU is restarted`,
       { cause: error },
     );
   } finally {
@@ -197,7 +197,7 @@ async function startJob(qmp: QmpClient, { index, device, isTargetFull }: MirrorO
     return;
   }
   const outcomes = sendWhileStopped(qmp, { command: "blockdev-mirror", args }, [STOP]);
-  // A QEMU that is late because it waits for a processor would only lose its mirror by a cut, and go on no sooner.
+  // If QEMU is only waiting for a CPU, a yank would lose the mirror without resuming the VM any sooner.
   while ((await firstWithin(START_STOP_MS_MAX, [outcomes.then(() => "answered")])) === undefined) {
     if (isTargetFull()) {
       await cutTarget(qmp, index);
@@ -259,7 +259,7 @@ type JobWatch = {
   readonly ready: Promise<void>;
   /** The first error at the target, or the job's end. */
   readonly ended: Promise<MirrorEnd>;
-  /** QEMU has forgotten the job. */
+  /** Resolves when QEMU has removed the job. */
   readonly gone: Promise<void>;
   readonly cancel: () => void;
 };

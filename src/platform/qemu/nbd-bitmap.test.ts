@@ -63,15 +63,12 @@ async function serve(reply: Buffer, pieceBytes: number): Promise<string> {
 }
 
 // QEMU writes the head of a reply and its parts one by one, so on a busy host the client finds half of a reply.
-test.each([handshake.length, 19, 1])(
-  "answers that come in pieces of %i bytes give the same extents",
-  async (pieceBytes) => {
-    const extents = await readBitmap(await serve(status, pieceBytes), exported);
-    expect(extents).toEqual([{ offset: 0x1_0000, bytes: 0x1_0000, flags: 1 }]);
-  },
-);
+test.each([handshake.length, 19, 1])("replies in chunks of %i bytes give the same extents", async (pieceBytes) => {
+  const extents = await readBitmap(await serve(status, pieceBytes), exported);
+  expect(extents).toEqual([{ offset: 0x1_0000, bytes: 0x1_0000, flags: 1 }]);
+});
 
-test("a connection that ends within an answer is a failure that says so", async () => {
+test("a disconnect within a reply is reported", async () => {
   await expect(readBitmap(await serve(status.subarray(0, -3), 19), exported)).rejects.toMatchObject({
     detail: { code: "BitmapNotRead", reason: textWith() },
   });
@@ -87,7 +84,7 @@ test.each([
   });
 });
 
-test("a server that is not there is a failure that says so", async () => {
+test("a missing server is reported", async () => {
   await expect(readBitmap(join(directory, "nbd.sock"), exported)).rejects.toMatchObject({
     detail: { code: "BitmapNotRead", reason: expect.stringContaining("ENOENT") },
   });

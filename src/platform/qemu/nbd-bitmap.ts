@@ -29,10 +29,7 @@ export async function readBitmap(path: string, { name, context, bytes }: Exporte
     return extents.filter(({ flags }) => flags !== 0);
   } catch (error) {
     const reason = messageOf(error);
-    throw new BitmapFailure(
-      { code: "BitmapNotRead", reason },
-      `QEMU's bitmap of unseen writes was not read: ${reason}`,
-    );
+    throw new BitmapFailure({ code: "BitmapNotRead", reason }, `cannot read QEMU's dirty bitmap: ${reason}`);
   } finally {
     socket.destroy();
   }

@@ -3,14 +3,14 @@
  *
  * Protocol: fixed newstyle handshake with GO and structured replies, so that holes are not sent as data
  * (https://github.com/NetworkBlockDevice/nbd/blob/master/doc/proto.md). Requests are carried out concurrently, in any
- * order, so a caller that writes to the same place twice has to wait for the first answer. QEMU carries out 16 of them
+ * order, so a caller that writes to the same range twice has to wait for the first reply. QEMU carries out 16 of them
  * at a time and leaves the others in the socket.
  */
 import { type Socket } from "node:net";
 import { Failure, messageOf } from "../../lib/failure.ts";
 
 export type NbdFailureDetail = { readonly code: "NbdFailed"; readonly errno: number };
-/** `errno` is the server's answer, or 0 where the connection ended. */
+/** `errno` is the server's error code, or 0 where the connection ended. */
 export class NbdFailure extends Failure<NbdFailureDetail> {
   constructor(errno: number, message: string) {
     super({ code: "NbdFailed", errno }, message);
@@ -45,7 +45,7 @@ type ByteRange = { readonly offset: number; readonly bytes: number };
 /** The metadata context defines the meaning of `flags`. */
 export type NbdExtent = ByteRange & { readonly flags: number };
 
-/** Bytes that come next, and what is expected after them. */
+/** A parser state: the buffer to fill, and the transition to the next state. */
 type Part = { readonly buffer: Buffer; readonly then: (buffer: Buffer) => Part };
 type Reply = { data?: Buffer; status?: Buffer; errno?: number; problem?: string };
 type Pending = ByteRange & {
@@ -226,7 +226,7 @@ export class NbdClient {
           return this.#settle(handle, errno === 0 ? undefined : errno);
         }
         if (magic !== STRUCTURED_REPLY_MAGIC) {
-          this.#fail(`${this.#server} sent what is no answer`);
+          this.#fail(`${this.#server} sent an invalid reply`);
           return this.#reply();
         }
         const [flags, type] = [head.readUInt16BE(4), head.readUInt16BE(6)];
@@ -241,7 +241,7 @@ export class NbdClient {
   #chunk(head: { readonly flags: number; readonly type: number; readonly handle: number }, length: number): Part {
     const pending = this.#pending.get(head.handle);
     if (pending === undefined) {
-      this.#fail(`${this.#server} answered what nobody asked`);
+      this.#fail(`${this.#server} replied to an unknown request`);
       return this.#reply();
     }
     const next = (errno?: number): Part =>

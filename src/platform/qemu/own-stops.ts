@@ -1,8 +1,8 @@
 /**
- * Which STOP and RESUME events are this process's own doing.
+ * Tracks the VM pauses that this process causes, to recognize their STOP and RESUME events.
  *
- * QEMU reports both on the monitor before it answers the command that caused them, so while such a command is under way
- * they may be ours. Counted per monitor, as a checkpoint may overlap with the end of a mirror.
+ * QEMU emits both before it responds to the command, so they may be ours while such a command is in flight. Pauses are
+ * counted per monitor, because a checkpoint may overlap with the end of a mirror.
  */
 import { type QmpClient, type QmpOutcome } from "./qmp-client.ts";
 import { type QmpRequest } from "./qmp-commands.ts";
@@ -26,14 +26,12 @@ export function countOwnStop(qmp: QmpClient, answered: Promise<unknown>): void {
 type StopTeller = (isUnderWay: boolean) => void;
 const tellers = new WeakMap<QmpClient, StopTeller>();
 
-/**
- * Registers the keeper of the guest's clocks, to be called before and after each stop that the guest must not notice.
- */
+/** Registers the clock compensation callback, which runs before and after each internal pause. */
 export function tellOwnStops(qmp: QmpClient, tell: StopTeller): void {
   tellers.set(qmp, tell);
 }
 
-/** Stops the guest by what `send` sends, for a reason of this process and not of a person: its clocks go on as if it had run. */
+/** Runs `send` as an internal pause: the guest's clocks advance as if it had kept running. */
 async function stopUnnoticed<Answer>(qmp: QmpClient, send: () => Promise<Answer>): Promise<Answer> {
   const tell = tellers.get(qmp);
   tell?.(true);
@@ -51,7 +49,7 @@ export function sendOwnStop(qmp: QmpClient, requests: readonly QmpRequest[]): Pr
   return outcomes;
 }
 
-/** Resolves when all of our own stops that are under way now have ended. */
+/** Resolves when all of our own stops that are in flight now have ended. */
 export async function waitForOwnStops(qmp: QmpClient): Promise<void> {
   await Promise.all([...(underWay.get(qmp) ?? [])]);
 }

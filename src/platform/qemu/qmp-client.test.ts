@@ -1,4 +1,4 @@
-/** What a QEMU does that misbehaves, or that a busy machine makes look so. The rest is in test/contract/qmp.test.ts. */
+/** Tests with a faulty or slow QEMU. See also test/contract/qmp.test.ts. */
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { createServer } from "node:net";
@@ -24,7 +24,7 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-test("lines that come in pieces, or many at once, are read whole", async () => {
+test("fragmented and batched lines are parsed", async () => {
   const name = "gäst".repeat(50_000);
   fake.commands.set("query-name", () => {
     const line = Buffer.from(`{"return":{"name":"${name}"},"id":2}\r\n{"event":"STOP","data":{},"timestamp":{}}\r\n`);
@@ -40,7 +40,7 @@ test("lines that come in pieces, or many at once, are read whole", async () => {
   expect(events).toEqual(["STOP"]);
 });
 
-test("a command that is not answered fails in time; its late answer harms nobody", async () => {
+test("a command times out, and its late response is ignored", async () => {
   fake.commands.set("query-name", () => undefined);
   const failure = qmp.execute("query-name", {}, { timeoutMs: 20 });
   await expect(failure).rejects.toMatchObject({ detail: { code: "QmpTimedOut", command: "query-name", afterMs: 20 } });
@@ -61,7 +61,7 @@ test.each([
   expect(await qmp.closed).toEqual(textWith("QMP"));
 });
 
-test("what listens there but is no QMP monitor is told apart", async () => {
+test("a server that is not a QMP monitor is detected", async () => {
   const path = join(directory, "other");
   const server = createServer((socket) => {
     socket.end('{"hello":"world"}\n');

@@ -1,20 +1,20 @@
 /**
- * One QMP monitor of one QEMU: typed commands in order, batches in one write, events to listeners.
+ * QMP client: typed commands in order, batches in one write, events to listeners.
  *
  * The wire: QEMU greets with {"QMP": {"version", "capabilities"}}; the client answers qmp_capabilities; from then on each
  * line is one JSON object: {"execute"|"exec-oob", "arguments", "id"} out, {"return"|"error", "id"} or {"event", "data",
  * "timestamp"} in. QEMU runs in-band commands one after another in the order sent.
  *
  * Contract:
- * - Every promise settles: with the answer, or with a QmpFailure when QEMU refuses, the monitor closes or the time is up.
- *   The answer to a command that timed out is dropped when it comes; nothing is known about its effect.
- * - Events of one read reach the listeners before the answers that follow them on the wire, in the same tick. A
- *   checkpoint depends on that: its own STOP and RESUME come before its answer.
+ * - Every promise settles: with the response, or with a QmpFailure when QEMU refuses, the monitor closes or the time is up.
+ *   The response to a command that timed out is dropped when it comes; nothing is known about its effect.
+ * - Events of one read reach the listeners before the responses that follow them on the wire, in the same tick. A
+ *   checkpoint depends on that: its own STOP and RESUME come before its response.
  * - After `closed` has settled no listener is called.
  *
  * Why commands are primed: QEMU reads its monitors byte by byte, one poll and one recvmsg each, which makes 0.6 ms of the
  * 120 bytes of a command. A primed command has only its closing brace to come. Any other command that is sent meanwhile
- * ends the primed one as one that QEMU refuses (an unknown member), and fire then sends it anew.
+ * ends the primed one as one that QEMU refuses (an unknown member), and fire then sends it again.
  *
  * Why "oob" is enabled when offered: without it QEMU takes the next line of a batch only after it has answered the one
  * before, with two thread hops for each; with it the whole batch is queued at once. And `yank` out of band is the only
@@ -37,10 +37,10 @@ export type QmpOutcome =
   { readonly tag: "done"; readonly value: unknown } | { readonly tag: "failed"; readonly failure: QmpFailure };
 export type QmpVersion = { readonly major: number; readonly minor: number; readonly micro: number };
 
-/** A command of which QEMU has all but the last byte: fire lets it run at once. */
+/** A command that was sent except for its last byte. `fire` sends that byte. */
 export type PrimedCommand<Returns> = { readonly fire: (options?: { readonly timeoutMs?: number }) => Promise<Returns> };
 
-/** query-named-block-nodes of a guest with a hundred disks is 200 kB; a peer that sends more is no QEMU. */
+/** query-named-block-nodes of a guest with a hundred disks is 200 kB; a peer that sends more is not QEMU. */
 const LINE_BYTES_MAX = 8 * 1024 * 1024;
 const COMMAND_TIMEOUT_MS = 10_000;
 
@@ -64,7 +64,7 @@ type Reply = {
 };
 
 export class QmpClient {
-  /** Settles once, with why the monitor is gone; never rejects. */
+  /** Resolves with the close reason. Never rejects. */
   readonly closed: Promise<string>;
   readonly path: string;
   #version: QmpVersion = { major: 0, minor: 0, micro: 0 };
@@ -74,11 +74,10 @@ export class QmpClient {
   #listeners = new Set<(event: QmpEvent) => void>();
   #commands: ReadonlySet<string> | undefined;
   #nextId = 1;
-  /** The bytes of a line whose end has not come yet. */
   readonly #lines = new LineSplitter();
   #closedReason: string | undefined;
   #resolveClosed: (reason: string) => void = () => {};
-  /** The id of the command that QEMU has but for its last brace. */
+  /** The id of the primed command. */
   #primedId: number | undefined;
   #greeted: ((greeting: Reply) => void) | undefined;
 
@@ -167,7 +166,7 @@ export class QmpClient {
   }
 
   /**
-   * Writes all commands at once; the outcomes come in the order of the commands. QEMU goes on with the rest after one
+   * Writes all commands at once; the outcomes come in the order of the commands. QEMU continues with the rest after one
    * that failed; to avoid that, send the commands one by one.
    */
   batch(
@@ -217,7 +216,7 @@ export class QmpClient {
     });
   }
 
-  /** Calls the listener with every event from now on; returns how to end that. */
+  /** Calls the listener with every event from now on; returns a function that unsubscribes. */
   onEvent(listener: (event: QmpEvent) => void): () => void {
     this.#listeners.add(listener);
     return () => {
@@ -225,7 +224,7 @@ export class QmpClient {
     };
   }
 
-  /** Whether this QEMU has the command; asked once, then remembered. */
+  /** Checks for a command. The list is queried once and cached. */
   async hasCommand(name: string): Promise<boolean> {
     this.#commands ??= new Set((await this.execute("query-commands", {})).map((command) => command.name));
     return this.#commands.has(name);
@@ -291,7 +290,7 @@ export class QmpClient {
     this.#pending.set(id, { command, resolve: settler.resolve, reject: settler.reject, stopTimer });
   }
 
-  /** Ends the primed command as one that QEMU refuses; its answer belongs to nobody and is dropped. */
+  /** Completes the primed command so that QEMU rejects it. The response is dropped. */
   #unprime(): void {
     if (this.#primedId !== undefined && this.#closedReason === undefined) {
       this.#primedId = undefined;
@@ -340,7 +339,7 @@ export class QmpClient {
       this.#greeted = undefined;
     } else {
       // QEMU answers without an id only when it could not read the request, so no promise would ever settle.
-      this.#fail(QmpFailure.malformed(`an answer without id: ${line.slice(0, 200)}`));
+      this.#fail(QmpFailure.malformed(`a response without an id: ${line.slice(0, 200)}`));
     }
   }
 
@@ -371,7 +370,7 @@ export class QmpClient {
     pending.resolve(reply.return);
   }
 
-  /** The stream cannot be followed any more: end it, and let the reason be seen. */
+  /** Closes the connection after a protocol error. */
   #fail(failure: QmpFailure): void {
     this.#end(failure.message);
   }

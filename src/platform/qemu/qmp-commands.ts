@@ -1,11 +1,10 @@
 /**
- * The QMP commands Twinrun uses: arguments and what they return, as far as Twinrun reads it.
+ * Types of the QMP commands that Twinrun uses, limited to the fields that it reads.
  *
- * Only what QEMU 7.2 and 10 both take is written here; a command that one of them lacks is asked for with
- * QmpClient.hasCommand first.
+ * They cover what both QEMU 7.2 and 10 accept. Check a command that is missing in either with QmpClient.hasCommand first.
  */
 
-/** What QEMU says the machine is doing. `save-vm` is a checkpoint of ours; `inmigrate` a standby. */
+/** QEMU's run state. `save-vm` is a checkpoint of ours; `inmigrate` a standby. */
 export type RunState =
   | "running"
   | "paused"
@@ -83,7 +82,7 @@ export type BlockJob = {
   readonly "actively-synced"?: boolean;
   readonly error?: string;
 };
-/** A job of any kind, not only a block job. */
+/** The result of query-migrate. */
 export type MigrationInfo = {
   readonly status?:
     | "none"
@@ -101,11 +100,11 @@ export type MigrationInfo = {
     | "postcopy-paused"
     | "postcopy-recover";
   readonly "error-desc"?: string;
-  /** Why this machine cannot be migrated, nor its state be saved. */
+  /** The reasons why the VM cannot be migrated or saved. */
   readonly "blocked-reasons"?: readonly string[];
   /** The memory of an outgoing migration, in bytes; each pass over it counts one more `dirty-sync-count`. */
   readonly ram?: { readonly transferred: number; readonly remaining: number; readonly "dirty-sync-count": number };
-  /** Where an incoming side listens. */
+  /** The listen addresses of an incoming migration. */
   readonly "socket-address"?: readonly { readonly type: string; readonly path?: string }[];
 };
 export type ObjectProperty = { readonly name: string; readonly type: string };
@@ -241,7 +240,7 @@ export type QmpCommands = {
 };
 export type QmpCommandName = keyof QmpCommands;
 
-/** Whatever runs commands in a QEMU: a monitor of our own, or libvirt's. */
+/** A QMP command executor: our own monitor, or libvirt's. */
 export type QmpCommander = {
   execute<Name extends QmpCommandName>(
     command: Name,

@@ -1,4 +1,4 @@
-/** What can go wrong between this process and one QEMU, each with the sentence that says what to do about it. */
+/** QMP errors, each with the fix in its message. */
 import { Failure } from "../../lib/failure.ts";
 
 export type QmpFailureDetail =
@@ -20,7 +20,7 @@ export class QmpFailure extends Failure<QmpFailureDetail> {
   static closed(command: string, reason: string): QmpFailure {
     return new QmpFailure(
       { code: "QmpClosed", command, reason },
-      `QEMU's monitor closed before ${command} was answered (${reason}); look at QEMU's own log for why it ended`,
+      `QEMU's monitor closed before ${command} was answered (${reason}); check QEMU's log for the cause`,
     );
   }
 
@@ -41,7 +41,7 @@ export class QmpFailure extends Failure<QmpFailureDetail> {
   static malformed(what: string, cause?: unknown): QmpFailure {
     return new QmpFailure(
       { code: "QmpMalformed", what },
-      `the monitor sent what is not QMP: ${what}; check that the socket belongs to a QMP monitor, not a human one`,
+      `the monitor sent invalid QMP: ${what}; check that the socket belongs to a QMP monitor, not a human one`,
       { cause },
     );
   }
@@ -54,10 +54,7 @@ export class QmpFailure extends Failure<QmpFailureDetail> {
   }
 }
 
-/**
- * For a command that ends a job, node or server which may have gone by itself or never been there: if QEMU refuses, there is
- * nothing left to do. Throws every other error again.
- */
+/** Ignores QEMU's rejection of a cleanup command, whose job, node or server may not exist. Rethrows all other errors. */
 export function ignoreRejection(error: unknown): void {
   if (!(error instanceof QmpFailure) || error.detail.code !== "QmpRejected") {
     throw error;

@@ -1,6 +1,6 @@
 /**
- * One question to a QEMU that no engine holds yet, such as how far it is. Asking takes the monitor for a moment; whoever connects
- * next waits in its backlog. QEMU opens its monitor early and answers once its machine is built.
+ * One-shot QMP query to a QEMU that has no engine yet. It occupies the monitor briefly, while the next client waits in
+ * the listen backlog. QEMU opens its monitor early and responds once the machine is initialized.
  */
 import { connectPinned } from "../linux/pinned-files.ts";
 import { LineSplitter } from "../net/line-splitter.ts";
@@ -11,7 +11,7 @@ export type QmpQuery = {
   readonly execute: string;
   readonly id: string;
   readonly timeoutMs: number;
-  /** How many bytes QEMU may send until the end of its answer. */
+  /** The limit on bytes received up to the end of the response. */
   readonly heardMax: number;
 };
 
@@ -26,7 +26,7 @@ export async function readRunState(qmpPath: string, timeoutMs: number): Promise<
   return typeof status === "string" ? status : undefined;
 }
 
-/** Resolves with what the command returns, or with undefined if QEMU refuses it. Rejects if there is no answer. */
+/** Resolves with what the command returns, or with undefined if QEMU refuses it. Rejects if there is no response. */
 export function askMonitor(qmpPath: string, { execute, id, timeoutMs, heardMax }: QmpQuery): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const socket = connectPinned(qmpPath);
@@ -45,7 +45,7 @@ export function askMonitor(qmpPath: string, { execute, id, timeoutMs, heardMax }
         resolve(answer?.return);
         socket.destroy();
       } else if (heardCount > heardMax) {
-        socket.destroy(new Error(`QEMU says too much in answer to ${execute}: delete the guest's pod`));
+        socket.destroy(new Error(`QEMU's response to ${execute} is too large: delete the VM's pod`));
       }
     });
     socket.on("error", reject);

@@ -1,30 +1,30 @@
 /**
- * Puts a raw image under a device of QEMU whose image is of another format, so that the disk's bytes are the bytes of one file.
+ * Raw conversion: replaces a device's non-raw image with a raw one, so that the disk's bytes are the bytes of one file.
  *
- * QEMU side: a node `twinrun-raw-N` over a file that whoever calls has made, empty and of the disk's size; a job of the same
- * name while the content is copied. N is the disk's place in the list of disks: node names have room for 31 characters only.
- * The image that was there before stays open in QEMU and belongs to whoever gave it to QEMU (libvirt), unused.
+ * QEMU side: a node `twinrun-raw-N` over a file that the caller has created, empty and of the disk's size; a job of the same
+ * name while the content is copied. N is the disk's index, because node names are limited to 31 characters.
+ * The previous image stays open but unused, and libvirt still owns it.
  *
  * Contract:
  * - copyToRawNode resolves when the device reads and writes the raw image, with everything that the old one held. When it
- *   throws the device is where it was. The guest must stand still: QEMU 7.2 dies when the volume of the raw image fills up
- *   while a guest writes through a thread of its own.
+ *   throws the device is unchanged. The VM must be paused: QEMU 7.2 dies when the volume of the raw image fills up
+ *   while a guest writes through an iothread.
  * - swapRawNode gives the device the raw image as it is. Only for a QEMU that waits for a state: its nodes are inactive, and
- *   what they hold comes from elsewhere. QEMU asks for the image's size anew when it is started.
+ *   what they hold comes from elsewhere. QEMU rereads the image's size when it is started.
  * - removeRawNode removes what a caller that died has left of N, as long as no device uses it.
  *
- * Tried with QEMU 7.2 and 10.0, with virtio, SCSI and SATA disks, virtio in a thread of its own as well.
+ * Tried with QEMU 7.2 and 10.0, with virtio, SCSI and SATA disks, and virtio with an iothread.
  */
 import { Failure } from "../../lib/failure.ts";
 import { type QmpClient } from "./qmp-client.ts";
 import { QmpFailure } from "./qmp-failure.ts";
 
 export type RawNode = {
-  /** The disk's place in the list of disks. */
+  /** The disk's index in the list of disks. */
   readonly index: number;
   /** The empty file, as QEMU names it. */
   readonly path: string;
-  /** Whether QEMU goes past the page cache, as it does with the image that is there. */
+  /** Bypasses the page cache. Should match the current image. */
   readonly isDirect: boolean;
 };
 
@@ -102,7 +102,7 @@ async function readProgress(qmp: QmpClient, job: string): Promise<number> {
 
 type End = { readonly done: Promise<void>; readonly cancel: () => void };
 
-/** Sees the job through: completes it when it has caught up, and settles when QEMU has forgotten it. */
+/** Completes the job when it is ready, and settles when QEMU has removed it. */
 function watchEnd(qmp: QmpClient, job: string): End {
   let cancel = (): void => undefined;
   const done = new Promise<void>((resolve, reject) => {

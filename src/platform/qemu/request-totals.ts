@@ -1,4 +1,4 @@
-/** How many requests each disk of a guest has answered, and how long they took together, since its QEMU was started. */
+/** Per-disk I/O counters since QEMU started: completed requests and their total latency. */
 import { type QmpClient } from "./qmp-client.ts";
 
 export type RequestTotals = {
@@ -7,9 +7,9 @@ export type RequestTotals = {
   readonly node: string | undefined;
   readonly count: number;
   readonly totalMs: number;
-  /** How many requests `totalMs` is the time of: reads, writes and flushes. */
+  /** The requests that `totalMs` covers: reads, writes and flushes. */
   readonly timedCount: number;
-  /** How many requests were answered, including flushes and discards. */
+  /** All completed requests, including flushes and discards. */
   readonly answeredCount: number;
 };
 

@@ -21,6 +21,6 @@ test.each([
   ["another version of the section", encodeState(3)],
   ["a state that ends in it", encodeState(2).subarray(0, 40)],
   ["a state without it", Buffer.alloc(100)],
-])("%s tells nothing", (_, state) => {
+])("%s has no clock", (_, state) => {
   expect(readSavedClock(state)).toBeUndefined();
 });

@@ -1,4 +1,4 @@
-/** What the guest's clock read when a device state was taken: QEMU saves its virtual clock with it. */
+/** Parser for QEMU's virtual clock in a saved device state. */
 
 /** Its section in the stream: a length and a name; then instance and version (u32 each), the ticks, 8 unused bytes and the clock. */
 const SECTION = Buffer.from("\u0005timer", "latin1");
@@ -8,7 +8,7 @@ const TICKS_OFFSET = VERSION_OFFSET + 4;
 const CLOCK_OFFSET = TICKS_OFFSET + 8 + 8;
 
 export interface SavedClocks {
-  /** The processor's tick counter. */
+  /** The CPU's tick counter. */
   readonly ticks: bigint;
   readonly ns: bigint;
   /** The offsets of `ticks` and `ns` in the state. Each is stored as a big-endian i64. */

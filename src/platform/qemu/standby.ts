@@ -1,5 +1,5 @@
 /**
- * Brings the guest to life in a QEMU that was started with `-incoming defer -S` and whose memory and disks were kept up
+ * Standby activation: starts the VM in a QEMU that was started with `-incoming defer -S` and whose memory and disks were kept up
  * to date from outside.
  *
  * prepare, any time before: QEMU listens on a unix socket for the device state. It may wait there for as long as it has
@@ -7,12 +7,12 @@
  * activate, once: connect, write the state, wait for the load, `cont`, announce. 5 to 10 ms with 80 to 320 KB of state.
  *
  * Contract:
- * - The standby has the same arguments as the primary. QEMU ends itself when the state does not fit: activate then fails
+ * - The standby has the same arguments as the primary. QEMU exits when the state does not fit: activate then fails
  *   with LoadFailed and there is nothing left to try with this QEMU.
  * - When activate fails with StartFailed the state is loaded but the guest does not run (a disk that another process has
  *   locked): the remedy may be applied and `cont` sent again.
  *
- * Why the connection is made at the takeover and not when preparing, although that would save 0.5 ms: QEMU ends itself
+ * Why the connection is made at the takeover and not when preparing, although that would save 0.5 ms: QEMU exits
  * when the connection closes without a state, so a restart of this process would cost the standby its memory.
  *
  * The state of xen-save-devices-state has no configuration section. QEMU expects one unless it runs with
@@ -51,7 +51,7 @@ export type StateFile = { readonly own: string; readonly inQemu: string };
 export type ResizedNode = { readonly node: string; readonly bytes: number };
 
 const LOAD_TIMEOUT_MS = 10_000;
-/** Five announcements within half a second: switches learn the new place of the guest's addresses from the first. */
+/** Five announcements within half a second: switches learn the new location of the guest's addresses from the first. */
 export const ANNOUNCE = { initial: 20, max: 200, rounds: 5, step: 50 };
 /** A device state has 0.1 to 0.5 MiB. */
 const BOOT_STATE_BYTES_MAX = 64 * 1024 * 1024;
@@ -60,7 +60,7 @@ const SECTION_CONFIGURATION = 0x07;
 /** The memory of the guest or of its display has at least this size; firmware, ROMs and tables are smaller. */
 const BOOT_BLOCK_BYTES_MAX = 16 * 1024 * 1024;
 
-/** Whether a machine that is switched on needs what its primary has in this RAM block. */
+/** True if a cold boot needs the primary's content of this RAM block. */
 export function isBootBlock({ bytes }: { readonly bytes: number }): boolean {
   return bytes < BOOT_BLOCK_BYTES_MAX;
 }
@@ -83,7 +83,7 @@ export class Standby {
     if (status !== "inmigrate") {
       throw new StandbyFailure(
         { code: "NotIncoming", runState: status },
-        `QEMU is ${status}, no standby; start it with -incoming defer -S`,
+        `QEMU is ${status}, not a standby; start it with -incoming defer -S`,
       );
     }
     const preparedPath = await readIncomingPath(qmp);
@@ -101,17 +101,17 @@ export class Standby {
     return this.#start(loaded);
   }
 
-  /** Loads the state of a guest that is to run later: `cont` lets it. */
+  /** Loads the state without starting the VM. `cont` starts it later. */
   async load(state: Buffer): Promise<void> {
     await this.#load(state, {});
   }
 
   /**
-   * Boots the guest from its disks, as a machine that was switched on. Call it only with the quorum's grant, and with the blocks of
-   * {@link isBootBlock} in place: a QEMU that waits for a migration leaves them empty.
+   * Cold-boots the VM from its disks. Requires the quorum's grant and the blocks of {@link isBootBlock}, which a QEMU
+   * that waits for a migration leaves empty.
    *
-   * QEMU leaves its waiting only for a state. The one it is given is its own, of a machine that has not run yet, so nothing of the
-   * guest's memory is looked at; the reset after it lays out what a boot needs (kernel, ACPI tables).
+   * QEMU leaves `inmigrate` only by loading a state. It gets its own initial state, so guest memory is not read. The
+   * reset that follows sets up the kernel and ACPI tables.
    */
   async boot(file: StateFile, options: ActivateOptions = {}): Promise<Activation> {
     removeEntry(file.own);
@@ -155,7 +155,7 @@ export class Standby {
       const reason = error instanceof Error ? error.message : String(error);
       throw new StandbyFailure(
         { code: "StartFailed", reason },
-        `the guest is loaded but QEMU does not start it: ${reason}; free what it names, then send cont`,
+        `the VM's state is loaded but QEMU cannot start it: ${reason}; release that resource, then send cont`,
         { cause: error },
       );
     }
@@ -169,7 +169,7 @@ export class Standby {
 }
 
 /**
- * Tells devices about images whose size has changed since QEMU was started. QEMU asks for the size when it activates an
+ * Notifies devices of images whose size has changed since QEMU was started. QEMU asks for the size when it activates an
  * image, but SCSI and SATA disks keep what they read at their start. This is separate from `activate` because images
  * are active only when the guest runs (10.0; 7.2 activates them when it has loaded the state).
  */
@@ -179,7 +179,7 @@ export async function tellSizes(qmp: QmpClient, resized: readonly ResizedNode[])
   }
 }
 
-/** Tells the network where the guest is. Call it once the guest runs: QEMU keeps the packets until then. */
+/** Announces the VM's MAC addresses. Call it once the VM runs, because QEMU queues the packets until then. */
 export async function announceGuest(qmp: QmpCommander): Promise<void> {
   await qmp.execute("announce-self", ANNOUNCE);
 }
@@ -199,7 +199,7 @@ async function readIncomingPath(qmp: QmpClient): Promise<string | undefined> {
 }
 
 function writeState(socket: Socket, state: Buffer, machineType: string | undefined): void {
-  socket.on("error", () => undefined); // What went wrong is told by QEMU, on the monitor.
+  socket.on("error", () => undefined); // QEMU reports the error on the monitor.
   if (machineType === undefined) {
     socket.end(state);
     return;
@@ -237,11 +237,11 @@ function waitForLoad(qmp: QmpClient, timeoutMs: number): { readonly done: Promis
       unsubscribe();
     };
   });
-  done.catch(() => undefined); // A failed connect is told first; then nobody waits for this any more.
+  done.catch(() => undefined); // A failed connect is thrown first; then nobody waits for this any more.
   return { done, cancel };
 }
 
-/** The reset is made by QEMU's main loop, some time after it was asked for. */
+/** QEMU's main loop performs the reset asynchronously. */
 function waitForReset(qmp: QmpClient): { readonly done: Promise<void>; readonly cancel: () => void } {
   let cancel = (): void => undefined;
   const done = new Promise<void>((resolve, reject) => {
@@ -278,10 +278,10 @@ function connectTo(path: string): Promise<Socket> {
 
 function loadFailed(error: unknown): StandbyFailure {
   const reason = error instanceof Error ? error.message : String(error);
-  const remedy = "look at its log; both sides need the same QEMU build, arguments and disk sizes";
+  const remedy = "check its log; both replicas need the same QEMU build, arguments and disk sizes";
   return new StandbyFailure(
     { code: "LoadFailed", reason },
-    `the standby's QEMU did not take the device state: ${reason}; ${remedy}`,
+    `the standby's QEMU failed to load the device state: ${reason}; ${remedy}`,
     { cause: error },
   );
 }

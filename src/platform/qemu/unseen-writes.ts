@@ -1,20 +1,18 @@
 /**
- * What the guest writes to its disks while no mirror tells an engine: between its start at a takeover and its first mirror, and from
- * the death of an engine until the next one has its mirrors. QEMU notes it in dirty bitmaps, one a disk.
+ * Tracks unmirrored disk writes in QEMU dirty bitmaps, one per disk. They occur between a failover and the first
+ * mirror, and between an engine's crash and the next engine's mirrors.
  *
- * QEMU side: bitmaps `twinrun-unseen-N` on the disks' nodes; to read them an NBD server of QEMU's for some milliseconds, with a
- * read-only export a disk that shows the bitmap (a backup job, the other way to read one, is refused beside a mirror).
+ * The bitmaps are named `twinrun-unseen-N`. To read them, QEMU runs an NBD server for a few milliseconds, with one
+ * read-only export per disk. QEMU rejects the alternative, a backup job, while a mirror runs.
  *
  * Contract:
- * - `note` has everything noted from then on. It may be called while QEMU waits for a state: a bitmap lives through the load. What is
- *   noted already goes on.
- * - `take`, called when the mirrors run, tells what was written since the first `note` of the previous engine, and
- *   begins anew. It returns false when that is not known.
- * - `renew`, called now and then while the mirrors run, keeps the noted writes from piling up: what was written before
- *   the last call but one is dropped.
+ * - `note` starts recording, or continues it. It may be called before a state is loaded, because bitmaps survive the load.
+ * - `take` requires running mirrors. It reports the writes since the previous engine's first `note`, and starts over.
+ *   It returns false if they are unknown.
+ * - `renew` is called periodically while the mirrors run, and drops the writes from before the previous call.
  *
- * A disk that has another size than QEMU took it for has no bitmap: QEMU would end itself at the first write behind the end.
- * Tried with QEMU 7.2 and 10.0.
+ * A disk whose size differs from QEMU's view has no bitmap, because QEMU would abort at the first write beyond its end.
+ * Tested with QEMU 7.2 and 10.0.
  */
 import { removeEntry } from "../linux/pinned-files.ts";
 import { readBitmap } from "./nbd-bitmap.ts";
