@@ -1,8 +1,8 @@
 /**
- * Time that only moves forward, in milliseconds with fractions.
+ * Monotonic time in fractional milliseconds.
  *
- * The zero point is the host's boot (CLOCK_MONOTONIC), so that times from two processes of one host may be compared. Two
- * hosts' times never may, and no decision of Twinrun does.
+ * It counts from the host's boot (CLOCK_MONOTONIC), so times are comparable between processes of one host. Twinrun
+ * never compares them between hosts.
  */
 import { startLateTimer } from "./late-timer.ts";
 
@@ -22,14 +22,14 @@ export function watchClockStep(): () => number {
   };
 }
 
-/** The clock as the rest of the program takes it, so that tests can turn it by hand. */
+/** An injectable clock, for tests. */
 export type Clock = { readonly nowMs: () => number };
 
 export const monotonicClock: Clock = { nowMs: monotonicMs };
 
 /** The clock and the timers of a process, for parts that also run in simulated ones (test/sim). */
 export type ProcessTime = Clock & {
-  /** Calls `run` once, after the delay; returns what calls it off. */
+  /** Calls `run` once, after the delay; returns a function that cancels it. */
   readonly after: (delayMs: number, run: () => void) => () => void;
   /** Like `after`, but input that has arrived by then is read before `run` is called. */
   readonly afterReading: (delayMs: number, run: () => void) => () => void;

@@ -28,7 +28,7 @@ async function waitUntil(holds: () => boolean): Promise<void> {
   }
 }
 
-test("alive while the process turns, ready while its store answers", async () => {
+test("alive while the event loop runs, ready while the store responds", async () => {
   let storeAnswers = false;
   writeFileSync(join(directory, "ready"), "");
   files = HealthFiles.open(directory, () => Promise.resolve(storeAnswers), 10);
@@ -40,7 +40,7 @@ test("alive while the process turns, ready while its store answers", async () =>
   expect(isGood("alive")).toBe(true);
 });
 
-test("whoever stops is not ready any more, and stays so", async () => {
+test("a stopping process stays not ready", async () => {
   files = HealthFiles.open(directory, () => Promise.resolve(true), 10);
   await waitUntil(() => isGood("ready"));
   files.close();
@@ -48,7 +48,7 @@ test("whoever stops is not ready any more, and stays so", async () => {
   expect([isGood("alive"), isGood("ready")]).toEqual([true, false]);
 });
 
-test("a process that is stuck gets too old", () => {
+test("a stuck process fails the probe", () => {
   files = HealthFiles.open(directory, () => new Promise(() => undefined), 60_000);
   const longAgo = new Date(Date.now() - 90_000);
   utimesSync(join(directory, "alive"), longAgo, longAgo);

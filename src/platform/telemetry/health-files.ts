@@ -1,6 +1,6 @@
 /**
- * Two files in a directory of the container for kubelet's exec probes: `alive` is touched while the process turns, `ready`
- * while its store answers too. A file that is older than a minute, or not there, means no:
+ * Health files for the kubelet's exec probes: `alive` is touched while the event loop runs, `ready`
+ * while its store responds too. The probe fails if its file is missing or older than a minute:
  *
  *   sh -c 'test -n "$(find /run/twinrun/ready -mmin -1)"'
  *
@@ -53,7 +53,7 @@ export class HealthFiles {
   }
 }
 
-/** If a file cannot be touched, it gets old and the probe fails. The quorum itself can go on. */
+/** If a file cannot be touched, it gets old and the probe fails. The quorum itself can continue. */
 function touch(path: string): void {
   try {
     const file = openSync(path, "a", 0o644);

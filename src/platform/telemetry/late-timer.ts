@@ -1,7 +1,6 @@
 /**
- * Calls `onOver` when `afterMs` have passed and what came until then has been read: timers come before sockets in a turn of the
- * event loop, so that after a moment in which this process was held up an answer that is there would seem to be missing.
- * Returns what calls it off.
+ * Timeout that fires only after pending I/O has been read. The event loop runs timers before sockets, so after a stall
+ * a plain timer would miss a response that has already arrived. Returns a function that cancels it.
  */
 export function startLateTimer(afterMs: number, onOver: () => void): () => void {
   let turn: NodeJS.Immediate | undefined;

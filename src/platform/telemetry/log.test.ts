@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect, test } from "@jest/globals";
 import { createLog } from "./log.ts";
 
-test("a line is JSON with role, node, guest and the fields, and tells no secret", () => {
+test("a line is JSON with role, node, guest and the fields, and redacts secrets", () => {
   const path = join(tmpdir(), `twinrun-log-${process.pid}.jsonl`);
   const fileDescriptor = openSync(path, "w");
   try {

@@ -11,7 +11,7 @@
 import { pino } from "pino";
 import { enumValue } from "../../lib/flag-table.ts";
 
-/** What the rest of the program needs of a logger; it has pino's methods, so tests may pass a small fake. */
+/** The subset of pino's interface that Twinrun uses, so that tests can pass a small fake. */
 export type Log = {
   debug(fields: object, message: string): void;
   info(fields: object, message: string): void;
@@ -28,13 +28,13 @@ export type LogLevel = (typeof LOG_LEVELS)[number];
 
 export type LogOptions = {
   readonly level: LogLevel;
-  /** Which process speaks: agent, engine, quorum. */
+  /** The process type, such as agent, engine or quorum. */
   readonly role: string;
   readonly node?: string | undefined;
   readonly guest?: string | undefined;
   /** The file descriptor for the lines; by default standard output. */
   readonly fileDescriptor?: number | undefined;
-  /** Write each line before going on. For tests and short commands. */
+  /** Writes each line synchronously, for tests and short commands. */
   readonly synchronous?: boolean | undefined;
 };
 
@@ -82,7 +82,7 @@ export function createLog(options: LogOptions): ProcessLog {
   });
 }
 
-/** A logger that says nothing. */
+/** A no-op logger. */
 export const silentLog: Log = {
   debug: () => undefined,
   info: () => undefined,

@@ -41,9 +41,9 @@ abstract class Family<Value> {
 
   constructor(type: MetricType, options: MetricOptions) {
     this.#labelNames = options.labelNames ?? [];
-    assert(METRIC_NAME.test(options.name), `metric name ${options.name} is not one Prometheus takes`);
+    assert(METRIC_NAME.test(options.name), `metric name ${options.name} is invalid`);
     for (const label of this.#labelNames) {
-      assert(LABEL_NAME.test(label) && !label.startsWith("__"), `label name ${label} is not one Prometheus takes`);
+      assert(LABEL_NAME.test(label) && !label.startsWith("__"), `label name ${label} is invalid`);
       assert(label !== RESERVED_LABELS[type], `label name ${label} is reserved in a ${type}`);
     }
     this.name = options.name;
@@ -51,7 +51,7 @@ abstract class Family<Value> {
     this.#type = type;
   }
 
-  /** Forgets every series whose labels carry these values: its subject is gone. */
+  /** Removes every series with these label values. */
   remove(labels: MetricLabels): void {
     for (const [key, series] of this.#series) {
       if (Object.entries(labels).every(([name, value]) => series.labels[name] === value)) {
@@ -93,7 +93,7 @@ abstract class Family<Value> {
     const values = this.#labelNames.map((name) => {
       const value = labels[name];
       if (value === undefined) {
-        throw new AssertionFailed(`${this.name} lacks a value for its label ${name}`);
+        throw new AssertionFailed(`${this.name} has no value for its label ${name}`);
       }
       return value;
     });
@@ -219,7 +219,7 @@ export class MetricsRegistry {
     return this.#families.map((family) => family.write()).join("");
   }
 
-  /** Forgets the series with these label values in every family. */
+  /** Removes the series with these label values in every family. */
   remove(labels: MetricLabels): void {
     for (const family of this.#families) {
       family.remove(labels);

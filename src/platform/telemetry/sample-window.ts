@@ -1,5 +1,5 @@
 /**
- * Quantiles over the last samples of a figure, for reports a person or a pacing rule reads once in a while.
+ * Sliding-window quantiles, for occasional reads by reports and pacing rules.
  *
  * Contract: `add` is constant time and allocates nothing; `quantile` and `figures` sort a copy in memory that was set
  * aside once. Quantiles are nearest-rank (p99 of 100 samples is the 99th, never an invented value between two).
@@ -42,7 +42,7 @@ export class SampleWindow {
     return this.#sum;
   }
 
-  /** The value that the given share (0..1) of the kept samples does not exceed; 0 while there are none. */
+  /** The quantile (0..1) of the samples in the window; 0 if it is empty. */
   quantile(share: number): number {
     return valueAt(this.#sort(), share);
   }
@@ -58,14 +58,14 @@ export class SampleWindow {
     };
   }
 
-  /** Forgets the kept samples; count and sum go on. */
+  /** Empties the window, but keeps count and sum. */
   clear(): void {
     this.#next = 0;
     this.#kept = 0;
   }
 
   #sort(): Float64Array {
-    // The first #kept places of the ring are in use, in whatever order: only their set matters here.
+    // The first `#kept` slots are in use. Their order does not matter.
     const samples = this.#sorted.subarray(0, this.#kept);
     samples.set(this.#ring.subarray(0, this.#kept));
     return samples.sort();

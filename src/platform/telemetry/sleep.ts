@@ -16,7 +16,7 @@ export function sleep(ms: number, signal: AbortSignal): Promise<void> {
   });
 }
 
-/** The first of them to resolve; undefined when none has within that time. Throws what the first to reject throws. */
+/** Promise.race with a timeout, which resolves to undefined. */
 export async function firstWithin<T>(ms: number, promises: Iterable<Promise<T>>): Promise<T | undefined> {
   const late = Promise.withResolvers<undefined>();
   const stopTimer = startLateTimer(ms, () => {

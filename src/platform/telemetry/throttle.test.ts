@@ -4,7 +4,7 @@ import { Throttle } from "./throttle.ts";
 const MIB = 1024 * 1024;
 const { signal } = new AbortController();
 
-test("a frame leaves at once, and the next one when it is paid for, at whatever rate counts then", async () => {
+test("the first frame passes immediately, and the next waits according to the current rate", async () => {
   let nowMs = 0;
   const throttle = new Throttle({ nowMs: () => nowMs });
   await throttle.pass(100 * MIB, signal);

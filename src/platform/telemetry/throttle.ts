@@ -1,11 +1,11 @@
 /**
- * Keeps what is sent within a rate that may change at any time. A frame leaves at once when those before it are paid for, so a line
- * carries bursts of one frame.
+ * Leaky-bucket rate limiter with an adjustable rate. A frame passes once the previous ones have drained, so the burst
+ * size is one frame.
  */
 import { type Clock, monotonicClock } from "./clock.ts";
 import { sleep } from "./sleep.ts";
 
-/** For how long a changed rate may stay unnoticed. */
+/** The longest delay before a rate change takes effect. */
 const LOOK_MS = 250;
 
 export class Throttle {
@@ -31,7 +31,7 @@ export class Throttle {
     return this.#bytesPerSecond === undefined ? 0 : (this.#debtBytes / this.#bytesPerSecond) * 1000;
   }
 
-  /** Resolves when so many bytes may leave, or the signal is aborted. */
+  /** Resolves when `bytes` may be sent, or the signal is aborted. */
   async pass(bytes: number, signal: AbortSignal): Promise<void> {
     for (let waitMs = this.waitMs; waitMs > 0 && !signal.aborted; waitMs = this.waitMs) {
       await sleep(Math.min(Math.ceil(waitMs), LOOK_MS), signal);
