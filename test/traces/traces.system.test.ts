@@ -219,7 +219,7 @@ describe("lines", () => {
 
   test.each([
     ["no JSON", event.slice(0, 30), /not JSON/],
-    ["no object", "[]", /no object/],
+    ["no object", "[]", /not an object/],
     ["too long", `{"atMs":1,"state":"${"x".repeat(70_000)}"}`, /more than 65536/],
     ["another version", head.replace('"trace":3', '"trace":4'), /is not 3/],
     ["a side that is not fresh", head.replace('"epoch":0', '"epoch":3'), /before its first event/],
@@ -229,7 +229,7 @@ describe("lines", () => {
     ["an unknown event", event.replace("linkUp", "linkSideways"), /line.event.tag is none of/],
     ["an event without its field", event.replace(',"link":"one"', ""), /line.event.link is missing/],
     ["an inherited name for an event", event.replace("linkUp", "toString"), /line.event.tag is none of/],
-    ["an epoch below zero", event.replace('"epoch":0', '"epoch":-1'), /no whole number/],
+    ["an epoch below zero", event.replace('"epoch":0', '"epoch":-1'), /not an integer/],
     ["a time that is none", event.replace('"atMs":1', '"atMs":"1"'), /not a time/],
   ])("that have %s are refused", (_, line, says) => {
     expect(() => parseTraceLine(line)).toThrow(says);
