@@ -1,6 +1,6 @@
 /**
- * What an upgrade does to a guest on two hosts: each agent in turn makes way for a successor that has started beside it. Measured
- * is how long the guest is unprotected beyond its copy, by the changes of state that the engines of its running side log.
+ * Upgrade benchmark on two hosts: each agent in turn hands over to a successor. Measures how long the VM is
+ * unprotected, excluding the resync, from the state transitions that the primary's engines log.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
@@ -48,7 +48,7 @@ async function changeAgent(cluster: Cluster, host: PairHost): Promise<AgentChang
   return { fromMs, toMs: clientClockMs(), ...timeChange(log.all.slice(knownCount)) };
 }
 
-/** Only the last copy counts as one: a copy that was broken off has protected nothing. */
+/** Only the last resync counts: an aborted one protected nothing. */
 function timeChange(transitions: readonly LoggedTransition[]): Omit<AgentChange, keyof Interval> {
   const lost = present(
     transitions.find(({ from }) => from === "protected"),

@@ -1,4 +1,4 @@
-/** What every part of the benchmark needs: guests with and without protection, loads with their samples, time. */
+/** Shared benchmark harness: protected and unprotected VMs, client loads with their samples, and time scaling. */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -22,14 +22,14 @@ import {
 
 export type Load = { readonly result: ConversationResult; readonly samples: readonly TimedSample[] };
 
-/** What a guest has that is not as its kind usually has it. */
+/** Overrides of the default hardware of a VM kind. */
 export type GuestHardware = {
   readonly vcpuCount?: number;
   readonly disksCount?: number;
   readonly options?: Partial<Omit<GuestOptions, "firmware">>;
 };
 
-/** `index` from 0 tells the guests of a lab apart. */
+/** `index` numbers the VMs of a lab from 0. */
 type PlaceOptions = GuestHardware & { readonly index?: number; readonly image?: GuestImage };
 
 export type ProtectOptions = Pick<ClusterOptions, "checkpoint" | "failover" | "sourceTree">;
@@ -50,7 +50,7 @@ export class Bench {
   readonly #timeFactor: number;
   #loadsCount = 0;
 
-  /** `timeFactor` below 1 is for trying the benchmark itself. */
+  /** A `timeFactor` below 1 is for testing the benchmark itself. */
   constructor(images: Readonly<Record<GuestKind, GuestImage>>, timeFactor: number, say: (line: string) => void) {
     this.#images = images;
     this.#timeFactor = timeFactor;
@@ -75,7 +75,7 @@ export class Bench {
     return placeGuest(lab, { name, kind, image, index, disksCount, options }, "a");
   }
 
-  /** Runs `body` against the guests on their own, and takes them away afterwards. */
+  /** Runs `body` against unprotected VMs, then kills them. */
   async withUnprotected<T>(lab: Lab, guests: readonly PlacedGuest[], body: () => Promise<T>): Promise<T> {
     const qemus = guests.map((guest) => startUnprotected(lab, guest, "a"));
     const ended = Promise.all(qemus.map((qemu) => new Promise((resolve) => qemu.once("exit", resolve))));
@@ -88,7 +88,7 @@ export class Bench {
     }
   }
 
-  /** Everything up and every guest protected. */
+  /** Starts the cluster and waits until every VM is protected. */
   async protect(lab: Lab, guests: readonly PlacedGuest[], options: ProtectOptions = {}): Promise<Cluster> {
     const cluster = await this.prepare(lab, guests, options);
     cluster.start();
@@ -112,11 +112,11 @@ export class Bench {
     await waitForGuest(guest, bootTimeoutMs);
     if (guest.kind === "debian") {
       await waitForPostgres(lab, guest.address, bootTimeoutMs);
-      await sleep(3000); // What systemd still has to do is not part of any load.
+      await sleep(3000); // Lets systemd finish booting before the load starts.
     }
   }
 
-  /** Runs a client for a time; a fault that it saw makes the measurement worthless. */
+  /** Runs a client for a fixed time. Any fault that it sees invalidates the measurement. */
   async run<Kind extends keyof ClientOptions>(
     lab: Lab,
     kind: Kind,

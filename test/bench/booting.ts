@@ -1,6 +1,6 @@
 /**
- * How long a guest that boots waits for its protection: it writes all over its memory meanwhile, and a copy has to catch up with
- * that without a long stop. The standby's host comes when the guest has booted for some seconds.
+ * Time to protect a booting VM. It dirties all of its memory, and the initial copy must converge without a long pause.
+ * The standby's host joins a few seconds into the boot.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { round } from "../lab/clients/figures.ts";
@@ -10,7 +10,7 @@ import { assert, present } from "../../src/lib/assert.ts";
 import { type Bench } from "./bench.ts";
 import { type Figure } from "./row.ts";
 
-/** After the guest's start: its kernel unpacks itself, services start, the database starts. */
+/** Boot phases: kernel decompression, service startup, database startup. */
 const bootedSeconds = [2, 10, 20] as const;
 const stopMsMax = 100;
 const patienceMs = 300_000;

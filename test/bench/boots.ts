@@ -1,4 +1,4 @@
-/** How long it takes a guest of HighAvailability to start anew when its node loses power: until its kernel says its first words. */
+/** Restart time of a HighAvailability VM, from its node's power loss to the first kernel output. */
 import { type Bench } from "./bench.ts";
 import { assert } from "../../src/lib/assert.ts";
 import { buildProtectedGuest } from "../e2e/guest-manifests.ts";
@@ -13,7 +13,7 @@ const patienceMs = 300_000;
 
 type Boot = { readonly kernelMs: number; readonly servicesMs: number };
 
-/** Nothing else is on the platform. */
+/** Expects no other VMs on the platform. */
 export async function measureBoots(bench: Bench, platform: Platform): Promise<Figure> {
   const wish = { name: guest, kind: "busybox", address: "10.77.0.65", isVerbose: true } as const;
   const placement = { nodes: ["node-a", "node-b"] };
@@ -38,7 +38,7 @@ export async function measureBoots(bench: Bench, platform: Platform): Promise<Fi
   };
 }
 
-/** The node that runs the guest loses power; protected again in the end. */
+/** Powers off the VM's node, then waits until that node is the standby. */
 async function bootOnce(platform: Platform): Promise<Boot> {
   const { status } = await platform.waitUntilReady(guest, patienceMs);
   const [from = "", to = ""] = [status?.primary?.node, status?.standby?.node];

@@ -1,4 +1,4 @@
-/** Whether a protected guest's clock goes at the pace of its host's, through checkpoints and through the loss of its QEMU. */
+/** Clock drift of a protected VM against its host, across checkpoints and a failover. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { round } from "../lab/clients/figures.ts";
 import { addClock, type ClockWatch, settleMs, watchClock } from "../lab/clock-watch.ts";
@@ -10,7 +10,7 @@ import { type Figure } from "./row.ts";
 const seconds = 600;
 const epochsPerSecond = 40;
 const driftPpmMax = 50;
-/** At both ends: the quickest of so many readings is late by a millisecond, also on a machine that has much to do. */
+/** Sampling window at both ends. Its fastest reading is at most a millisecond late, even on a busy host. */
 const windowMs = 10_000;
 const takeoverTimeoutMs = 30_000;
 const guestName = "clock";

@@ -1,5 +1,5 @@
 /**
- * Where processor time goes on the lab's cluster, in milliseconds so far, by whom:
+ * Cumulative CPU time on the lab's cluster, in milliseconds, by component:
  *
  *   engine, agent, operator, quorum, etcd   the pods of Twinrun; engines are children of agents
  *   launcher                                pods of protected guests without QEMU: virt-launcher, libvirt, the hook, what they run
@@ -7,8 +7,8 @@
  *   plain launcher, plain qemu              the same of a guest without protection
  *   kubevirt                                this process, in which the lab's KubeVirt has its controllers and virt-handler
  *
- * Pods are read from their control groups, so that processes which came and went count too; single programs from the scheduler,
- * to the nanosecond: ticks do not see what runs for a tenth of a millisecond.
+ * Pods are read from their control groups, so that exited processes count too. Single processes are read from the scheduler,
+ * to the nanosecond: ticks miss runs of a tenth of a millisecond.
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { GUEST_LABEL, vmiAnnotations } from "../../src/api/vmi-contract.ts";
@@ -67,7 +67,7 @@ function readPod(uid: string, processes: readonly Process[]): PodUsage | undefin
   };
 }
 
-/** Of all its threads that there are. */
+/** CPU time of all current threads. */
 function readProcessMs(pid: string): number {
   try {
     return readdirSync(`/proc/${pid}/task`).reduce(
@@ -75,7 +75,7 @@ function readProcessMs(pid: string): number {
       0,
     );
   } catch {
-    return 0; // It ended.
+    return 0; // The process has exited.
   }
 }
 
@@ -83,6 +83,6 @@ function readProc(pid: string, name: string): string {
   try {
     return readFileSync(`/proc/${pid}/${name}`, "utf8");
   } catch {
-    return ""; // It ended.
+    return ""; // The process has exited.
   }
 }

@@ -1,4 +1,4 @@
-/** When guests of a cluster ran again after a strike, as their engines wrote into the log of the agent that took them over. */
+/** Failover times on a cluster, read from the agent log of the surviving node. */
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { present } from "../../src/lib/assert.ts";
 import { kubectl } from "../e2e/kubectl.ts";
@@ -8,7 +8,7 @@ const podKind = kindOf("v1", "Pod");
 const agentSelector = "app.kubernetes.io/component=agent";
 const isRunning = /^activating -> alone/;
 
-/** From `strikeMs` (epoch) until the output of each guest was open, in milliseconds; one for each guest that was taken over. */
+/** Milliseconds from `strikeMs` (Unix time) until network output was released, for each VM that failed over. */
 export async function readTakeovers(platform: Platform, node: string, strikeMs: number): Promise<readonly number[]> {
   const scope = { namespace: systemNamespace, labelSelector: agentSelector, fieldSelector: `spec.nodeName=${node}` };
   const { items } = await platform.cluster.list<KubeObject>(podKind, scope);
@@ -26,6 +26,6 @@ function parseLine(line: string): { readonly msg: string; readonly time: string 
     const { msg, time } = JSON.parse(line) as { readonly msg?: string; readonly time?: string | number };
     return { msg: msg ?? "", time: time ?? 0 };
   } catch {
-    return { msg: "", time: 0 }; // What Node itself writes is no JSON.
+    return { msg: "", time: 0 }; // Node's own output is not JSON.
   }
 }

@@ -1,10 +1,9 @@
 /**
- * What a user of the cluster gets: how long it takes from `kubectl apply` to Ready, what protection of an idle guest costs there,
- * how long a client waits when a node loses power, with the API server and without it, and when its guest is handed over, and how
- * long a guest of HighAvailability takes to start anew.
+ * Cluster benchmark: time from `kubectl apply` to Ready, CPU cost of an idle protected VM, client wait in a failover
+ * (with and without the API server) and in a switchover, and restart time in HighAvailability mode.
  *
- * On the lab's three nodes, Twinrun installed by its chart with etcd. KubeVirt is the lab's stand-in: its controllers and
- * virt-handler's part run in this process, its launchers in their pods.
+ * Runs on the lab's three nodes, with Twinrun installed from its chart with etcd. KubeVirt is the lab's fake: its
+ * controllers and virt-handler run in this process, its launchers in their pods.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -61,7 +60,7 @@ const kinds = {
 export const measureCluster = (bench: Bench): Promise<Figure[]> =>
   withPlatform(bench, "etcd", (platform) => measureOn(bench, platform));
 
-/** Nothing where there is no Kubernetes: that takes ten minutes to build and is not part of what every machine has. */
+/** Returns no results if Kubernetes is not installed: it is optional and takes ten minutes to build. */
 export async function withPlatform(
   bench: Bench,
   store: PlatformOptions["store"],
@@ -83,7 +82,7 @@ export async function withPlatform(
 }
 
 async function measureOn(bench: Bench, platform: Platform): Promise<Figure[]> {
-  await sleep(bench.durationMs(10)); // Programs that have just started have work of their own.
+  await sleep(bench.durationMs(10)); // Lets startup work finish.
   const before = await withoutGuests(bench, platform);
   const applied = [await measureApply(bench, platform, guests[0])];
   const lossesOfOne = await measureFailovers(bench, platform, guests.slice(0, 1));
@@ -147,7 +146,7 @@ async function measureApply(bench: Bench, platform: Platform, guest: string): Pr
   }
   await watch.stop();
   bench.say(`  ${guest}: ${[...reached].map(([phase, ms]) => `${phase} ${ms}`).join(", ")}`);
-  // A copy can be over before anybody wrote that it goes on.
+  // A copy can finish before its start is reported.
   return Object.fromEntries(phaseNames.map((name) => [name, reached.get(name) ?? reached.get("inSync")])) as Phases;
 }
 
@@ -209,7 +208,7 @@ const isOf = (name: string | undefined, guest: string): boolean => name?.startsW
 function listPairPhases(sides: readonly Side[]): readonly Phase[] {
   const primary = sides.find(({ role }) => role === "primary");
   const inSync = primary?.conditions.find(({ type }) => type === "InSync");
-  // An engine has a role before it has its QEMU, whose memory is followed from then on.
+  // An engine has a role before it attaches to QEMU, which starts dirty page tracking.
   const isServed =
     sides.every(({ wantedShape }) => wantedShape === undefined) &&
     (primary?.tracking?.method ?? primary?.tracker) !== "none";
@@ -240,7 +239,7 @@ function summarizeApply(applied: readonly Phases[]): Figure {
 
 type Usage = Readonly<Record<string, number>>;
 
-/** Percent of a core by whom, over `seconds`. */
+/** CPU usage by component over `ms`, in percent of a core. */
 async function measureUsage(platform: Platform, ms: number): Promise<Usage> {
   const { items } = await platform.cluster.list(kinds.pod);
   const before = readClusterProcessor(items);
@@ -256,13 +255,13 @@ async function measureUsage(platform: Platform, ms: number): Promise<Usage> {
 const withoutGuests = (bench: Bench, platform: Platform): Promise<Usage> =>
   measureUsage(platform, bench.durationMs(idleSeconds / 2));
 
-/** Beside the same guest without protection, which is idle at the same time. */
+/** Compares with an identical unprotected VM that idles at the same time. */
 async function measureIdle(bench: Bench, platform: Platform, before: Usage): Promise<Figure> {
   await startUnprotected(platform);
   await sleep(bench.durationMs(15));
   const used = await measureUsage(platform, bench.durationMs(idleSeconds));
   await platform.cluster.remove({ kind: kinds.vmi, namespace: tenantNamespace, name: unprotected });
-  // What they cost more than without any guest: so much each guest adds.
+  // Cost per VM, relative to the cluster without VMs.
   const added = (name: string): number => round(((used[name] ?? 0) - (before[name] ?? 0)) / guests.length);
   const ofTwinrun = ["engine", "agent", "operator", "quorum", "etcd"] as const;
   const ofKubevirt = ["launcher", "kubevirt"] as const;
@@ -270,7 +269,7 @@ async function measureIdle(bench: Bench, platform: Platform, before: Usage): Pro
   const total = round([...ofTwinrun, ...ofKubevirt].reduce((sum, name) => sum + added(name), 0));
   const detail = {
     perGuest: { ...share(ofTwinrun), ...share(ofKubevirt) },
-    // What checkpoints make QEMU itself do is in here, beside what the guest does.
+    // Includes QEMU's checkpoint work as well as the guest's own.
     qemu: { primary: added("qemu"), standby: added("standby qemu"), unprotected: used["plain qemu"] ?? 0 },
     launcherOfUnprotected: used["plain launcher"] ?? 0,
     guests: guests.length,
@@ -316,7 +315,7 @@ async function apply(platform: Platform, { apiVersion, kind }: ResourceKind, nam
   await platform.apply({ apiVersion, kind, metadata: { name, namespace: tenantNamespace }, spec } as KubeObject);
 }
 
-/** A user asks for it, one guest after the other. The gap is the longest that any of a client's connections waits for a reply. */
+/** Requests a switchover of each VM in turn. The gap is the longest wait for a reply on any client connection. */
 async function measureSwitchovers(bench: Bench, platform: Platform, load: LoadName): Promise<Figure[]> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-bench-"));
   const watched = guests.map((guest) => watch(platform, guest, directory, load));
@@ -358,7 +357,7 @@ function watch(platform: Platform, guest: string, directory: string, load: LoadN
   return { guest, samplesPath, client: startClient(platform.lab, "counted", options) };
 }
 
-/** Resolves when the other side runs it. */
+/** Resolves when `node` is the primary. */
 async function switchOver(platform: Platform, guest: string, node: string): Promise<void> {
   const ref = { kind: kinds.vm, namespace: tenantNamespace, name: guest };
   await platform.cluster.patch(ref, { metadata: { annotations: { "twinrun.dev/switchover-to": node } } });
@@ -366,10 +365,10 @@ async function switchOver(platform: Platform, guest: string, node: string): Prom
 }
 
 type Watched = { readonly guest: string; readonly client: Client; readonly samplesPath: string };
-/** `takeoversMs`: from the strike until each guest ran on the other node. */
+/** `takeoversMs` is the time from the power loss until each VM ran on the other node. */
 type Strike = { readonly atMs: number; readonly takeoversMs: readonly number[]; readonly hadApiServer: boolean };
 
-/** Of the guests that there are, all on the node that loses power, each with a client of four connections. */
+/** Measures failovers with all VMs on the node that loses power. Each VM has a client with four connections. */
 async function measureFailovers(bench: Bench, platform: Platform, names: readonly string[]): Promise<Figure[]> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-bench-"));
   const watched = names.map((guest) => watch(platform, guest, directory));
@@ -402,12 +401,17 @@ async function measureFailovers(bench: Bench, platform: Platform, names: readonl
   });
 }
 
-/** From the strike until the last of a client's connections has a reply of the other side; each asks within its think time. */
+/**
+ * Time from the fault until every connection has a reply from the new primary. Each sends a request within its think time.
+ */
 function longestWait(samples: readonly TimedSample[], strikeMs: number): number {
   const waits = samples
     .filter(({ atMs, value }) => atMs <= strikeMs + 100 && atMs + value > strikeMs)
     .map(({ atMs, value }) => atMs + value - strikeMs);
-  assert(waits.length >= connectionsCount, `each connection asked something when power went: ${JSON.stringify(waits)}`);
+  assert(
+    waits.length >= connectionsCount,
+    `each connection had a pending request at the power loss: ${JSON.stringify(waits)}`,
+  );
   return Math.round(Math.max(...waits));
 }
 
@@ -426,7 +430,7 @@ function summarizeFailovers(name: string, waits: readonly number[], repliesCount
   };
 }
 
-/** Takes the power from the node that runs all guests and gives it back. */
+/** Power-cycles the node that runs all VMs. */
 async function strikeOnce(
   bench: Bench,
   platform: Platform,
@@ -445,7 +449,7 @@ async function strikeOnce(
   const repliesBefore = watched.map(({ client }) => client.progress.repliesCount);
   const atMs = clientClockMs();
   await platform.lab.powerOff(victim);
-  // Progress is told once a second: replies of both sides of the strike are in the first word.
+  // Progress is reported once a second, so the first report includes replies from before the fault.
   while (watched.some(({ client }, index) => client.progress.repliesCount < (repliesBefore[index] ?? 0) + 60)) {
     await sleep(50);
   }
@@ -465,7 +469,7 @@ async function strikeOnce(
   return { atMs, takeoversMs, hadApiServer: hasApiServer };
 }
 
-/** Until all these guests are protected, on the same node, which is returned. One that is elsewhere is asked over. */
+/** Waits until all these VMs are protected, switches them over to one node, and returns that node. */
 async function waitForOneNode(platform: Platform, names: readonly string[]): Promise<string> {
   const vms = [];
   for (const guest of names) {
@@ -481,7 +485,9 @@ async function waitForOneNode(platform: Platform, names: readonly string[]): Pro
   return node;
 }
 
-/** Everything of Twinrun on this node was started anew and is Ready, members of etcd before all: else the next strike takes two. */
+/**
+ * Waits until Twinrun's pods on the node have restarted and are Ready. Otherwise the next fault leaves two etcd members down.
+ */
 async function waitForPods(platform: Platform, node: string, sinceMs: number): Promise<void> {
   const isFresh = ({ status }: Pod): boolean =>
     status?.conditions?.some(

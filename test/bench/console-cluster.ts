@@ -29,9 +29,9 @@ export class ManyMachines {
   readonly #server: Http2SecureServer;
   readonly #sockets = new Set<Socket>();
   readonly #watchers = new Set<Http2ServerResponse>();
-  /** Each as JSON. The first needs somebody, and so stands at the top of the list. */
+  /** ProtectedVMs as JSON. The first needs attention, so it sorts to the top of the list. */
   #machines: string[] = [];
-  /** The newest change of each machine, the oldest first: a watch that begins late gets them. */
+  /** The latest change of each VM, oldest first, replayed to watches that start late. */
   readonly #changes = new Map<number, { readonly version: number; readonly line: Buffer }>();
   #version = 1;
   #next = 0;
@@ -60,13 +60,13 @@ export class ManyMachines {
     return this.#watchers.size;
   }
 
-  /** For the lists from now on. */
+  /** Sets the number of VMs in subsequent lists. */
   fill(count: number): void {
     this.#changes.clear();
     this.#machines = Array.from({ length: count }, (_none, index) => this.#write(index, index === 0 ? stalled : whole));
   }
 
-  /** So many machines get new figures, each in its turn. */
+  /** Updates the stats of `count` VMs, round-robin. */
   change(count: number): void {
     for (let left = count; left > 0; left -= 1) {
       this.#next = (this.#next % (this.#machines.length - 1)) + 1;

@@ -1,4 +1,4 @@
-/** The list of machines in Chromium, with stopwatches that run in the page: asking from outside would add its own time. */
+/** The VM list in Chromium. Timers run inside the page, because polling from outside would add latency. */
 import { type BrowserContext, type Page } from "playwright-core";
 
 /** Runs before the page's own scripts. Times are those of `performance.now()`. */
@@ -51,7 +51,7 @@ export class TimedList {
     this.#page = page;
   }
 
-  /** With an empty cache. */
+  /** Opens the page with an empty cache. */
   static async open(context: BrowserContext, address: string): Promise<TimedList> {
     const page = await context.newPage();
     await (await context.newCDPSession(page)).send("Network.clearBrowserCache");
@@ -86,7 +86,7 @@ export class TimedList {
     await this.#page.evaluate(`whenShown(${JSON.stringify(text)})`);
   }
 
-  /** What the page's scripts keep, after the garbage was collected. */
+  /** JavaScript heap size after garbage collection. */
   async readHeapMebibytes(): Promise<number> {
     const session = await this.#page.context().newCDPSession(this.#page);
     await session.send("HeapProfiler.collectGarbage");

@@ -1,6 +1,6 @@
 /**
- * The web console's own process with Chromium before it: how much script the first page needs, how soon it shows few and many
- * machines, a filter and a change, whether its memory grows, and what fifty tabs cost the server. The API server is played
+ * Console benchmark with the real server and Chromium: script size of the first page, time to render few and many VMs,
+ * a filter and a change, memory growth, and the server's cost of fifty tabs. The API server is a fake
  * (console-cluster.ts).
  */
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -27,7 +27,7 @@ const CLUSTER = "bench";
 const FEW = 6;
 const MANY = 2_000;
 const TABS = 50;
-/** The operator writes a machine's figures every ten seconds at most. */
+/** The operator writes a VM's stats at most every ten seconds. */
 const CHANGES_PER_SECOND = MANY / 10;
 /** The hour is compressed: its changes come as fast as the page takes them. */
 const HOUR_CHANGES = 3_600 * CHANGES_PER_SECOND;
@@ -137,7 +137,7 @@ async function measureKeys({ bench }: Scene, list: TimedList): Promise<Figure> {
   return timeFigure("2,000 machines filtered, a key", await list.type(keys), { of: "p50", ms: 50 });
 }
 
-/** Runs `body` while all machines get new figures as often as the operator may write them. */
+/** Runs `body` while the stats of all VMs change at the operator's maximum rate. */
 async function whileChanging<T>(api: ManyMachines, body: () => Promise<T>): Promise<T> {
   const timer = setInterval(() => api.change(CHANGES_PER_SECOND / 10), 100);
   try {
@@ -176,7 +176,7 @@ async function measureHour({ bench, api }: Scene, list: TimedList): Promise<Figu
     }
     return round(await list.readHeapMebibytes());
   };
-  // The first rounds make the browser compile the page's code, which is memory that does not go on growing.
+  // The first rounds make the browser compile the page's code, which is a one-time memory cost.
   const before = await play(5);
   const after = await play(rounds);
   const growth = round(after - before);
@@ -228,7 +228,7 @@ async function measureTabs(scene: Scene, server: ConsoleProcess): Promise<Figure
     met: max <= 120,
     detail: { idle },
   };
-  // The rest are pages of Node's own program, which all processes of Twinrun on a node share.
+  // The rest is the Node binary, which all Twinrun processes on a node share.
   const { p50, max: ownMax } = quantilesOf(own);
   const ownRow = { ...row, name: `${name}, without shared files`, p50, max: ownMax, met: ownMax <= 120, detail: {} };
   return [

@@ -1,7 +1,6 @@
 /**
- * Whether the first copy of a guest's memory is right while its disk is read past the page cache (KubeVirt's `cache=none`): what
- * comes from the disk is written past the page tables, where a scan beside the running guest does not see it. Each run copies
- * everything to a new standby and compares the whole memory.
+ * Correctness of the initial memory copy during direct I/O (KubeVirt's `cache=none`). Direct reads bypass the page
+ * tables, so a scan of the running VM misses them. Each run copies everything to a new standby and compares all memory.
  */
 import { assert, present } from "../../src/lib/assert.ts";
 import { type Cluster } from "../lab/cluster.ts";
@@ -13,7 +12,7 @@ import { quantilesOf, type Figure } from "./row.ts";
 
 const guestName = "reader";
 const copiesCount = 20;
-/** A disk that takes some milliseconds to answer, as one in a network does: something is always under way. */
+/** Simulates network storage with a latency of a few milliseconds, so that a request is always in flight. */
 const requestsPerSecond = 150;
 const patienceMs = 120_000;
 
@@ -35,7 +34,7 @@ export function measureCopiedMemory(bench: Bench): Promise<Figure[]> {
   });
 }
 
-/** Another QEMU waits at the standby: it has nothing of the guest's memory. */
+/** Replaces the standby's QEMU, which discards its copy of the VM's memory. */
 async function replaceStandby(cluster: Cluster): Promise<void> {
   const before = (await cluster.readGuest(guestName)).sides.b?.qemu?.pid;
   await cluster.killQemu("b", guestName);

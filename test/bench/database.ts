@@ -1,4 +1,4 @@
-/** The large guest, a whole Debian with PostgreSQL and Redis: its first copy, its pauses, what its databases still do. */
+/** Database benchmark on a Debian VM with PostgreSQL and Redis: initial copy, checkpoint pauses and throughput. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../src/lib/assert.ts";
 import { round } from "../lab/clients/figures.ts";
@@ -18,7 +18,7 @@ const streamBytes = 1024 * 1024 * 1024;
 const copyTimeoutMs = 300_000;
 const mebibyte = 1024 * 1024;
 
-/** One turn of a load: what it got done in a second on average and in each second, and how long each piece of work took. */
+/** One turn of a load: mean and per-second throughput, and the latency of each operation. */
 type Rate = { readonly mean: number; readonly perSecond: readonly number[]; readonly latenciesMs: readonly number[] };
 
 export function measureDatabase(bench: Bench): Promise<Figure[]> {
@@ -37,7 +37,7 @@ export function measureDatabase(bench: Bench): Promise<Figure[]> {
 /** Two equal guests, of which `guest` is protected. */
 type Twins = { readonly lab: Lab; readonly bare: PlacedGuest; readonly guest: PlacedGuest };
 
-/** A load on both guests, turn by turn, with what the protected one's engine and the machine did meanwhile. */
+/** Results of a load on both VMs by turn, with the engine samples and CPU usage of the protected turns. */
 type Turns<T> = { readonly alone: readonly T[]; readonly guarded: readonly T[]; readonly profile: Measured<unknown> };
 
 async function measureLoads(bench: Bench, twins: Twins): Promise<Figure[]> {
@@ -63,7 +63,7 @@ async function measureLoads(bench: Bench, twins: Twins): Promise<Figure[]> {
   ];
 }
 
-/** A shared machine can be twice as fast from one minute to the next, and in short turns both guests get the same of that. */
+/** A shared host can double its speed within a minute. Short alternating turns expose both VMs to that equally. */
 async function takeTurns<T>(
   bench: Bench,
   { lab, bare, guest }: Twins,
@@ -78,7 +78,7 @@ async function takeTurns<T>(
   return { alone, guarded: measured.map(({ value }) => value), profile: joinProfiles(measured) };
 }
 
-/** The engine's samples of all turns, and the processor's shares in the last one. */
+/** Combines the engine samples of all turns with the CPU usage of the last one. */
 function joinProfiles(turns: readonly Measured<unknown>[]): Measured<unknown> {
   const names = new Set(turns.flatMap(({ engine }) => [...engine.keys()]));
   return {
@@ -88,7 +88,7 @@ function joinProfiles(turns: readonly Measured<unknown>[]): Measured<unknown> {
   };
 }
 
-/** What explains a figure of a protected guest. */
+/** Supporting detail for a result of a protected VM. */
 function explain({ engine, seconds, processor }: Measured<unknown>): Readonly<Record<string, unknown>> {
   const pause = quantilesOf(samplesOf(engine, "pause"));
   return { pause, epochsPerSecond: round(pause.count / seconds), processor };
@@ -120,7 +120,7 @@ export async function pgbench(bench: Bench, lab: Lab, load: PgbenchLoad): Promis
 
 type FirstCopy = { readonly ms: number; readonly sentBytes: number; readonly mebibytesPerSecond: number };
 
-/** The guest runs alone at first; then its standby's host comes, and everything is copied while the guest runs. */
+/** Starts the VM without a standby, then adds the standby's host and times the live copy. */
 async function measureFirstCopy(bench: Bench, cluster: Cluster, guest: PlacedGuest): Promise<FirstCopy> {
   cluster.startQuorum();
   cluster.startAgent("a");

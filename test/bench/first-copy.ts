@@ -1,6 +1,6 @@
 /**
- * What the first copy of a guest's memory costs: processor time of both engines for a GiB, and its speed beside one bare TCP stream
- * between the same hosts. The memory is filled from outside, with bytes that nothing makes shorter.
+ * Cost of the initial memory copy: CPU time of both engines per GiB, and throughput relative to one raw TCP stream
+ * between the same hosts. The memory is filled from outside with incompressible data.
  */
 import { randomFillSync } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -22,7 +22,7 @@ import { type Figure } from "./row.ts";
 const MIB = 2 ** 20;
 const guestName = "filled";
 const filledMiB = 1024;
-/** What the guest's kernel uses, below what is filled. */
+/** Memory that the guest kernel uses, below the filled range. */
 const usedMiB = 128;
 const patienceMs = 300_000;
 const secondsForGiBMax = { a: 1.5, b: 2 } as const;
@@ -31,7 +31,7 @@ const streamPort = 7900;
 const streamMiB = 2048;
 
 type Costs = {
-  /** Processor seconds of both engines for what they copied. */
+  /** CPU seconds of each engine for the copy. */
   readonly seconds: Readonly<Record<PairHost, number>>;
   readonly residentPeakMiB: Readonly<Record<PairHost, number>>;
   readonly copiedMiB: number;
@@ -67,7 +67,9 @@ export function measureFirstCopy(bench: Bench): Promise<Figure[]> {
   });
 }
 
-/** A GiB behind what the guest uses, through QEMU's own addresses: as a guest's writes do, this maps the pages. */
+/**
+ * Fills one GiB above the memory that the guest uses. Writing through QEMU's address space maps the pages, as guest writes do.
+ */
 export function fillMemory(pid: number, behindMiB: number): void {
   const areas = readFileSync(`/proc/${pid}/maps`, "latin1").split("\n");
   const area = present(

@@ -20,7 +20,7 @@ import { waitUntil } from "../e2e/wait-until.ts";
 import { migrationTargetAnnotation, podPaths } from "../lab/kubernetes/kubevirt/vmi.ts";
 
 const sourceSocket = "source-sock";
-/** In MiB per second, and more than the lab carries; QEMU's default would hold the copy back. */
+/** In MiB per second, above the lab's bandwidth. QEMU's default would throttle the copy. */
 const bandwidth = "10000";
 
 const receiverOf = ({ name }: OrdinaryMachine): { readonly namespace: string; readonly name: string } => ({

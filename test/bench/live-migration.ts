@@ -1,6 +1,5 @@
 /**
- * What a client waits for when QEMU itself moves the guest: live migration between two hosts that share its disk, as KubeVirt does
- * it, without Twinrun. Neither host has anything else to do.
+ * Client wait during QEMU's own live migration, without Twinrun, between two idle hosts with a shared disk, as in KubeVirt.
  */
 import { type ChildProcess } from "node:child_process";
 import { once } from "node:events";
@@ -19,12 +18,12 @@ import { type Interval } from "./samples.ts";
 const migrationTimeoutMs = 60_000;
 const startMs = 10_000;
 const lookMs = 20;
-/** The end of the old QEMU is to take nothing from the guest's first moment. */
+/** Delays the old QEMU's exit, so that it does not compete with the VM that has just resumed. */
 const settleMs = 1_000;
 
 type Running = { readonly host: PairHost; readonly qemu: ChildProcess; readonly monitor: QmpClient };
 
-/** The longest wait of a client in each of so many moves, in milliseconds, by what it asks for. */
+/** The longest client wait in each of `times` migrations, in milliseconds, by load. */
 export function measureMigrations(bench: Bench, times: number): Promise<ReadonlyMap<LoadName, readonly number[]>> {
   return withLab({ say: bench.say }, async (lab) => {
     const guest = bench.place(lab, "busybox", "migrant");

@@ -29,7 +29,7 @@ const roundsCount = 9;
 const afterSwitchMs = 3_000;
 const targetRatio = 1.2;
 
-/** When the guest ran at the target, by the clients' clock; `pauseMs` is what Twinrun says of its stop. */
+/** Time at which the VM ran on the target, by the clients' clock. `pauseMs` is the pause that Twinrun reports. */
 type Move = { readonly switchedAtMs: number; readonly pauseMs?: number | undefined };
 type Waits = { readonly untilSwitchedMs: number; readonly wholeWayMs: number };
 type Turn = { readonly waits: ReadonlyMap<LoadName, Waits>; readonly pauseMs: number | undefined };
@@ -65,7 +65,7 @@ const movers = {
     const watch = new MigrationWatch(platform, machine, say);
     try {
       await machine.protect();
-      // Asking the API server again and again would take processors from the switch, and libvirt's turn has no such load.
+      // Polling the API server would take CPU time from the switch, and libvirt's turn has no such load.
       const switchedAtMs = await waitUntil("the guest has moved", () => watch.movedAtMs);
       const { status } = await machine.waitUntilProtected();
       return { switchedAtMs, pauseMs: status?.liveProtection?.pauseMs };
@@ -75,7 +75,7 @@ const movers = {
   },
 };
 
-/** A client for each load asks all the time; a fault that one of them sees makes the measurement worthless. */
+/** Runs one client per load throughout. Any fault that a client sees invalidates the measurement. */
 async function measureTurn(platform: Platform, machine: OrdinaryMachine, move: () => Promise<Move>): Promise<Turn> {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-bench-"));
   const asks = { host: machine.address, connectionsCount: 2, thinkMs: 20 };

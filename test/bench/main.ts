@@ -1,12 +1,12 @@
 /**
- * `make bench JSON=FILE`: every figure that Twinrun promises, against its target, measured in one run on the lab.
+ * `make bench JSON=FILE`: measures all of Twinrun's performance targets in one run on the lab.
  *
  *   node test/bench/main.ts [--json FILE] [--only PART,...] [--baseline COMMIT] [--quick]
  *
- * FILE gets an array of rows (test/bench/row.ts), the folder FILE.samples beside it the samples each was made from. A target
+ * FILE gets an array of rows (test/bench/row.ts), the directory FILE.samples beside it the samples each was made from. A target
  * that is not met is shown as such and does not change the exit status; a client that saw a fault does.
  * --baseline names the commit that the parts `baseline` and `vault-cost` compare this checkout with.
- * --quick shortens everything to try the benchmark itself: its figures are worth nothing.
+ * --quick shortens everything to test the benchmark itself; its results are meaningless.
  */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -90,7 +90,7 @@ const { values: flags } = parseArgs({
   },
 });
 
-/** Of a core, taken by programs outside of the lab: more than that and a figure is not worth much. */
+/** CPU usage outside the lab, in percent of a core, above which a result is unreliable. */
 const disturbingPercent = 10;
 
 const startedAtMs = Date.now();
@@ -108,7 +108,7 @@ function chooseParts(): readonly string[] {
   return chosen;
 }
 
-/** Written after each part: a part that fails later takes nothing away. */
+/** Called after each part, so that a later failure loses no results. */
 function writeFigures(figures: readonly Figure[]): void {
   const samples = `${flags.json.replace(/[.]json$/, "")}.samples`;
   mkdirSync(dirname(flags.json), { recursive: true });
@@ -146,7 +146,7 @@ for (const name of chosen) {
 }
 const missed = figures.filter(({ row }) => !row.met).length;
 process.stdout.write(`\n${formatTable(figures.map(({ row }) => row))}\n\n`);
-say(`${figures.length} figures in ${flags.json}, ${missed} of them off their target`);
+say(`${figures.length} results in ${flags.json}, ${missed} of them off their target`);
 for (const { row } of figures) {
   const others = (row.detail?.["processor"] as ProcessorShares | undefined)?.["others"] ?? 0;
   if (others > disturbingPercent) {

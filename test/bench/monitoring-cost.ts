@@ -1,16 +1,16 @@
-/** The budget of monitoring is stated for so many guests. */
+/** The number of VMs for which the monitoring budget is stated. */
 export const MONITORED_COUNT = 50;
 
-/** What prober-load.ts prints a list of. */
+/** One entry of the output of prober-load.ts. */
 export type ProberCost = {
   readonly protocol: string;
-  /** Of one core. */
+  /** CPU usage in percent of one core. */
   readonly percent: number;
   readonly residentMebibytes: number;
-  /** Without the pages of files, such as Node's own program. */
+  /** Excludes file-backed pages, such as the Node binary. */
   readonly anonymousMebibytes: number;
   readonly samplesCount: number;
 };
 
-/** What round-load.ts prints a list of. */
+/** One entry of the output of round-load.ts. */
 export type RoundCost = { readonly agentsMs: number; readonly operatorMs: number };

@@ -1,4 +1,4 @@
-/** Whether a protected guest serves fewer requests while its agents are asked for the figures of its layers; see turns.ts. */
+/** Throughput loss of a protected VM while its agents are polled for layer stats; see turns.ts. */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert } from "../../src/lib/assert.ts";
@@ -12,7 +12,7 @@ import { type Figure } from "./row.ts";
 import { compareTurns, countRates, listTurns, meanOf, type TakenTurn, type TurnSamples } from "./turns.ts";
 
 const measuredSeconds = 80;
-/** The agents are asked once in a turn, which is five times as often as the operator asks. */
+/** The agents are polled once per turn, five times as often as by the operator. */
 const turnMs = 1_000;
 const warmUpMs = 4_000;
 
@@ -26,7 +26,7 @@ export function measureMonitoringTurns(bench: Bench): Promise<Figure[]> {
       );
       assert(
         answers.every((answer) => answer?.guests.length === 1),
-        "both agents have figures of the guest",
+        "both agents have stats of the VM",
       );
     };
     const samplesPath = join(lab.logDirectory, "turns.samples");

@@ -1,4 +1,4 @@
-/** What it costs to monitor 50 guests with one probe each: in the prober, in agents and engines, and in the operator. */
+/** Cost of monitoring 50 VMs with one probe each: in the prober, in agents and engines, and in the operator. */
 import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -18,7 +18,7 @@ import { type Figure, median } from "./row.ts";
 const percentMax = 1;
 const turnsCount = 12;
 const questionsInTurn = 4;
-/** An agent asks its engine only when the totals that it has are too old. */
+/** An agent queries its engine only when its cached totals are stale. */
 const questionPauseMs = TOTALS_AGE_MS_MAX + 50;
 
 export async function measureMonitoring(bench: Bench): Promise<Figure[]> {
@@ -31,7 +31,7 @@ export async function measureMonitoring(bench: Bench): Promise<Figure[]> {
     (100 * roundMs.reduce((sum, ms) => sum + ms)) / roundMs.length / ROUND_MS;
   const http = present(probers[0], "the cost of HTTP probes").percent;
   const agents = toPercent(rounds.map(({ agentsMs }) => agentsMs));
-  // Steady rounds need one question in the time for which a balloon's statistics serve; totals-reader.system.test.ts holds that.
+  // In steady state there is one query per lifetime of the balloon statistics; totals-reader.system.test.ts checks that.
   const engines = (100 * MONITORED_COUNT * Math.max(0, median(answers))) / BALLOON_AGE_MS_MAX;
   const operator = toPercent(rounds.map(({ operatorMs }) => operatorMs));
   const parts = { http, agents, engines, operator };
@@ -56,13 +56,13 @@ const judge = ({ row, samples }: Figure): Figure => ({
   samples,
 });
 
-/** A process of its own has only the processor time, and only the compiled code, of what is measured. */
+/** Runs the load in a separate process, to isolate its CPU time and compiled code. */
 async function runLoad<T>(wrapper: readonly string[], script: string, args: readonly number[]): Promise<T> {
   const [program, ...rest] = [...wrapper, process.execPath, join(import.meta.dirname, script)];
   return JSON.parse((await promisify(execFile)(program, [...rest, ...args.map(String)])).stdout) as T;
 }
 
-/** The milliseconds that one question adds to both engines and QEMUs of an idle guest, from turns with questions and without. */
+/** CPU milliseconds that one query adds to both engines and QEMUs of an idle VM, from turns with and without queries. */
 function measureEngines(bench: Bench): Promise<number[]> {
   return withLab({ say: bench.say }, async (lab) => {
     const guest = bench.place(lab, "busybox", "probed");
@@ -72,7 +72,7 @@ function measureEngines(bench: Bench): Promise<number[]> {
     const readSides = async (): Promise<{ mainLoopsMs: number }> => {
       const asked = await Promise.all(pairHosts.map((host) => readAgentFigures(lab.runDirectory(host), [guest.name])));
       const loops = asked.flatMap((figures) => figures?.guests[0]?.mainLoop?.runMs ?? []);
-      assert(loops.length === pairHosts.length, "an agent has no figures of its QEMU");
+      assert(loops.length === pairHosts.length, "an agent has no stats of its QEMU");
       return { mainLoopsMs: loops.reduce((sum, ms) => sum + ms) };
     };
     const readUsedMs = async (): Promise<number> =>

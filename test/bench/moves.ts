@@ -1,4 +1,4 @@
-/** What clients of a guest wait for while it is moved from host to host, by whatever means. */
+/** Client wait while a VM moves between hosts, by any method. */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert } from "../../src/lib/assert.ts";
@@ -8,7 +8,7 @@ import { type Lab } from "../lab/hosts.ts";
 import { type PlacedGuest } from "../lab/placement.ts";
 import { longestWaitIn, readClientSamples, type Interval } from "./samples.ts";
 
-/** Between two moves: what the last one began has ended. */
+/** Pause between two moves, so that the previous one has settled. */
 export const restSeconds = 3;
 const lastRepliesMs = 1_000;
 
@@ -20,9 +20,8 @@ export type Moves<Move extends Interval> = {
 };
 
 /**
- * What is asked for. `echo`: a process that runs already answers from its memory. `synced writes`: the guest
- * starts a process for each
- * request, which writes and flushes; under emulation the first one after a move finds nothing translated.
+ * Client loads. `echo`: a running process responds from memory. `synced writes`: the guest starts a process for each
+ * request, which writes and flushes. Under emulation, the first one after a move finds an empty translation cache.
  */
 export const loads = {
   echo: { memoryOnly: true },
@@ -33,7 +32,7 @@ export const listLoads = (): readonly LoadName[] => Object.keys(loads) as LoadNa
 
 type Wish = { readonly lab: Lab; readonly guest: PlacedGuest; readonly times: number; readonly load: LoadName };
 
-/** Four clients ask all the time; a fault that one of them sees makes the measurement worthless. */
+/** Runs four client connections throughout. Any fault that they see invalidates the measurement. */
 export async function measureMoves<Move extends Interval>(
   { lab, guest, times, load }: Wish,
   move: () => Promise<Move>,

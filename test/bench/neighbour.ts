@@ -1,6 +1,6 @@
 /**
- * What a guest that changes much memory costs another one on the same two hosts: over a link that carries less than both want,
- * behind a buffer that fills, first without and then with a share for each.
+ * Noisy neighbour benchmark: the latency that a VM with a high dirty rate adds to another VM on the same two hosts. The
+ * link is saturated and its buffer fills. Measured first without and then with bandwidth shares.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { round } from "../lab/clients/figures.ts";

@@ -1,7 +1,6 @@
 /**
- * The operator's own process in front of a real API server: what 200 idle ProtectedVMs cost it, how soon it has looked at every
- * one after a restart, how often anybody writes when nothing changes, and whether 2,000 objects hold. No guests run; what is
- * played instead is in played-cluster.ts.
+ * Operator benchmark against a real API server: cost of 200 idle ProtectedVMs, time to reconcile all of them after a
+ * restart, write rate in steady state, and scaling to 2,000 objects. No VMs run; see played-cluster.ts.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -30,10 +29,10 @@ import { type TlsFiles } from "../../src/lib/endpoint.ts";
 const idleCount = 200;
 const crowdCount = 2_000;
 const idleSeconds = 60;
-/** What was new has been compiled and written by then. */
+/** Time for JIT compilation and initial writes to finish. */
 const settleSeconds = 45;
 const tenantNamespace = "shop";
-/** To make them all takes minutes on two cores. */
+/** Creating all objects takes minutes on two cores. */
 const patienceMs = 900_000;
 const targets = { mebibytes: 200, percent: 2, caughtUpMs: 5_000, writesPerTenSeconds: 1 };
 const root = join(import.meta.dirname, "../..");
@@ -45,7 +44,7 @@ const kinds = {
   claim: kindOf("v1", "PersistentVolumeClaim"),
 };
 
-/** Nothing where there is no Kubernetes: that takes ten minutes to build and is not part of what every machine has. */
+/** Returns no results if Kubernetes is not installed: it is optional and takes ten minutes to build. */
 export async function measureOperator(bench: Bench): Promise<Figure[]> {
   const remedy = findRemedy(["etcd", "kube-apiserver"]);
   if (remedy !== undefined) {
@@ -88,7 +87,7 @@ async function measureIdle(stage: Stage, count: number): Promise<Figure[]> {
   const writes = {
     writtenObjects: perObject.size,
     worst,
-    // Of everybody, what changed nothing included: ProtectedVMs, pairs, instances, volumes and claims.
+    // From all clients, including no-op writes: ProtectedVMs, pairs, VMIs, volumes and claims.
     requestsPerTenSecondsOfAGuest: round((10 * requests) / seconds / count),
   };
   return [
@@ -165,10 +164,13 @@ type MachineSpec = {
 
 const sum = (values: Iterable<number>): number => [...values].reduce((total, value) => total + value, 0);
 
-/** In order, as a rollout does it: the lead is given back. From the start of the process until every object was looked at. */
+/**
+ * Time from process start until every object is reconciled. Restarts are graceful and release the leader lease, as in a
+ * rollout.
+ */
 async function measureRestarts(stage: Stage, count: number): Promise<readonly number[]> {
   const times: number[] = [];
-  stage.played.isSilent = true; // A second look at one would be counted for another's first.
+  stage.played.isSilent = true; // A repeated reconcile would count as another object's first.
   for (let time = 0; time < 3; time += 1) {
     await stage.stopOperator();
     const startedAtMs = performance.now();
@@ -200,7 +202,7 @@ function row({ name, unit }: { readonly name: string; readonly unit: string }, p
   return { row: { name, unit, p50, max, target: `≤ ${limit}`, met: max <= limit, detail }, samples: detail };
 }
 
-/** How often each object of ours was changed, whoever did it, until the returned function is called. */
+/** Counts changes per object, from any client, until the returned function is called. */
 async function countWrites(cluster: Cluster): Promise<() => Promise<ReadonlyMap<string, number>>> {
   const counts = new Map<string, number>();
   const reflectors = Object.values(kinds).map((kind) => {
@@ -223,7 +225,7 @@ async function countWrites(cluster: Cluster): Promise<() => Promise<ReadonlyMap<
 
 type Running = { readonly child: ChildProcess; readonly pid: number };
 
-/** Everything that there is around the operator, and the operator. */
+/** The operator and its environment. */
 class Stage {
   readonly bench: Bench;
   readonly cluster: Cluster;
@@ -248,7 +250,7 @@ class Stage {
     this.#port = parts.port;
     const { certPath, keyPath, caPath } = parts.certificate;
     const [cert, key, ca] = [certPath, keyPath, caPath].map((path) => readFileSync(path));
-    // It is our own, whatever name it has.
+    // The benchmark issued the certificate, so its name is not checked.
     this.#agent = new Agent({ keepAlive: true, cert, key, ca, checkServerIdentity: () => undefined });
   }
 
@@ -297,7 +299,7 @@ class Stage {
     // A kubelet does the same.
     child.once("exit", () => {
       if (this.#operator === running) {
-        this.bench.say("  the operator ended by itself and is started again");
+        this.bench.say("  the operator exited unexpectedly; restarting it");
         void this.startOperator();
       }
     });
@@ -312,7 +314,7 @@ class Stage {
     }
   }
 
-  /** Until there are so many ProtectedVMs, all Ready; for how long that took. */
+  /** Creates ProtectedVMs until `count` are Ready, and returns the elapsed time. */
   async grow(count: number, sample: Sample): Promise<number> {
     const fromMs = performance.now();
     const create = async (): Promise<void> => {
@@ -334,13 +336,13 @@ class Stage {
     const deadlineMs = performance.now() + patienceMs;
     while (!(await holds())) {
       if (performance.now() > deadlineMs) {
-        throw new Error(`waited in vain; the operator says:\n${(await this.#readMetrics()) ?? "nothing"}`);
+        throw new Error(`timed out; the operator's metrics:\n${(await this.#readMetrics()) ?? "nothing"}`);
       }
       await sleep(everyMs);
     }
   }
 
-  /** 0 while there is none. */
+  /** Returns 0 if the metric is absent. */
   async readMetric(name: string, labels: Readonly<Record<string, string>> = {}): Promise<number> {
     const text = await this.#readMetrics();
     const families = text === undefined ? [] : [...parsePrometheusText(text).values()];
@@ -353,7 +355,7 @@ class Stage {
     return found?.value ?? 0;
   }
 
-  /** Of requests that write objects of ours, whoever sent them. */
+  /** Counts write requests for our kinds, from any client. */
   async readWritesCount(): Promise<number> {
     const { body } = await this.#plane.admin.send("GET", "/metrics", { accept: "text/plain" });
     const resources = Object.values(kinds)
@@ -369,7 +371,7 @@ class Stage {
     );
   }
 
-  /** Undefined while it does not serve. */
+  /** Returns undefined while the endpoint is down. */
   #readMetrics(): Promise<string | undefined> {
     return new Promise((resolve) => {
       const options = { host: "127.0.0.1", port: this.#port, path: "/metrics", agent: this.#agent };
@@ -399,7 +401,7 @@ async function installKinds(cluster: Cluster): Promise<void> {
   const definitions = files.flatMap((file) => parseAllDocuments(readFileSync(join(root, file), "utf8")));
   await Promise.all(definitions.map((definition) => cluster.apply(definition.toJS() as KubeObject, "bench")));
   for (const kind of Object.values(kinds)) {
-    // Served a moment after it is known.
+    // A CRD is served shortly after it is created.
     while (
       !(await cluster.list(kind).then(
         () => true,
@@ -411,7 +413,7 @@ async function installKinds(cluster: Cluster): Promise<void> {
   }
 }
 
-/** Both ends of the metrics have it. */
+/** Issues the certificate that the metrics server and its client share. */
 async function issueCertificate(plane: ControlPlane): Promise<TlsFiles> {
   const directory = join(dirname(plane.kubeconfigPath), "pki");
   const { stdout } = await promisify(execFile)(process.execPath, [

@@ -1,10 +1,9 @@
 /**
- * Plays what an operator has around it where no guests run, against a real API server: four nodes with their agents, KubeVirt and
- * CDI, so that as many ProtectedVMs as wanted become Ready and stay idle.
+ * Fake environment for an operator on a real API server: four nodes with their agents, KubeVirt and CDI. No VMs run, so
+ * any number of ProtectedVMs become Ready and stay idle.
  *
- * KubeVirt and CDI are played by a few lines: an instance runs as soon as it is there, a volume is bound. The agents' part that
- * an operator notices is not played: it is the agents' own reporter (src/agent/pair-reporter.ts), given an engine's report once
- * a second as engines do, with figures that move as those of an idle guest of the lab.
+ * KubeVirt and CDI are stubs: a VMI runs and a volume is bound as soon as it exists. Status comes from the agents' real
+ * `PairReporter`, which gets an engine report once a second, with stats that vary like those of an idle lab VM.
  */
 import { PairReporter } from "../../src/agent/pair-reporter.ts";
 import { type GuestStatus } from "../../src/agent/guest-status.ts";
@@ -21,7 +20,7 @@ import { silentLog } from "../../src/platform/telemetry/log.ts";
 import { addNode } from "../fixtures/cluster/cluster-node.ts";
 import { buildReport } from "../fixtures/replication/engine-report.ts";
 
-/** In pairs: a guest has both nodes of one, and the default range of ports is enough for half of the crowd on each. */
+/** Each VM uses one pair of nodes. The default port range is enough for half of the VMs. */
 export const nodePairs = [
   ["node-a", "node-b"],
   ["node-c", "node-d"],
@@ -39,7 +38,7 @@ const kinds = {
   claim: kindOf("v1", "PersistentVolumeClaim"),
 };
 
-/** Of an engine. */
+/** An engine's report interval. */
 const reportEveryMs = 1_000;
 const partsOfARound = 50;
 
@@ -51,7 +50,7 @@ export class PlayedCluster {
   readonly #volumes: Reflector<Stored>;
   readonly #queue: WorkQueue;
   readonly #reporters: readonly PairReporter[];
-  /** No agent says anything. */
+  /** Suppresses all agent reports. */
   isSilent = false;
   #timer: NodeJS.Timeout | undefined;
   #next = 0;
@@ -79,7 +78,7 @@ export class PlayedCluster {
 
   static async start(cluster: Cluster): Promise<PlayedCluster> {
     for (const [index, name] of nodes.entries()) {
-      // Room for every guest of the crowd.
+      // Enough capacity for all VMs.
       const room = { address: `10.1.0.${index + 1}`, memory: "64Ti" };
       await addNode(cluster, { name, namespace: systemNamespace, ...room });
     }
@@ -90,7 +89,7 @@ export class PlayedCluster {
     });
     await Promise.all(followed.map((each) => each.synced()));
     played.#queue.start();
-    // Agents and engines do not all speak in the same moment.
+    // Staggers the reports, as with real agents and engines.
     played.#timer = setInterval(() => {
       played.#reportSome();
     }, reportEveryMs / partsOfARound);
@@ -133,7 +132,7 @@ export class PlayedCluster {
     return undefined;
   }
 
-  /** As KubeVirt does. */
+  /** Marks the VMI as running, as KubeVirt does. */
   async #run(instance: Stored | undefined): Promise<void> {
     if (instance === undefined) {
       return;
@@ -149,7 +148,7 @@ export class PlayedCluster {
     await this.#cluster.patch({ kind: kinds.vmi, namespace, name }, { status });
   }
 
-  /** As CDI does. */
+  /** Provisions the volume, as CDI does. */
   async #fill(volume: Stored | undefined): Promise<void> {
     if (volume === undefined) {
       return;
@@ -197,7 +196,7 @@ export class PlayedCluster {
     });
   }
 
-  /** Not all at once: two agents would not have so many guests. */
+  /** Limits concurrent writes: two real agents would not have so many VMs. */
   #inLane<T>(write: () => Promise<T>): Promise<T> {
     this.#nextLane = (this.#nextLane + 1) % this.#lanes.length;
     const written = (this.#lanes[this.#nextLane] ?? Promise.resolve()).then(write);
@@ -224,7 +223,7 @@ export class PlayedCluster {
     };
   }
 
-  /** As engines of an idle guest report; how much their figures move was seen on the lab. */
+  /** Builds the report of an idle VM, with the variation observed on the lab. */
   #buildReport({ roles, disks }: GuestPair["spec"], node: string): EngineReport {
     const isPrimary = node === roles.primary;
     const around = (value: number, share: number): number => value * (1 + share * (2 * this.#random.fraction() - 1));

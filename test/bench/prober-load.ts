@@ -1,6 +1,6 @@
 /**
- * `node prober-load.ts WARM_MS MEASURE_MS`, in a network namespace of its own that has the addresses of the played guests: runs one
- * real prober for each protocol, asks them as the operator does, and prints what they cost as JSON.
+ * `node prober-load.ts WARM_MS MEASURE_MS`, in a network namespace of its own that has the addresses of the fake VMs: runs one
+ * real prober for each protocol, polls them as the operator does, and prints what they cost as JSON.
  */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -37,7 +37,7 @@ const [warmMs = 0, measureMs = 0] = process.argv.slice(2).map(Number);
 const directory = mkdtempSync(join(tmpdir(), "twinrun-prober-bench-"));
 const children: ChildProcess[] = [];
 
-/** Real guests answer at moments of their own, and each answer wakes the prober. Answers that came at once would be cheaper. */
+/** Real VMs respond at different times, and each response wakes the prober. Simultaneous responses would be cheaper. */
 function answerLater(socket: Socket, answer: Buffer | string): void {
   setTimeout(() => socket.write(answer), 2 + Math.random() * 48);
 }

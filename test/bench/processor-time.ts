@@ -1,14 +1,11 @@
-/**
- * Where the machine's processor time went while something was measured: the profile that explains a figure, and the proof that
- * nothing else on the machine spoilt it.
- */
+/** CPU usage of the host during a measurement. It explains a result, and shows whether other processes disturbed it. */
 import { readdirSync, readFileSync } from "node:fs";
 import { present } from "../../src/lib/assert.ts";
 import { round } from "../lab/clients/figures.ts";
 import { type HostName, type Lab } from "../lab/hosts.ts";
 
 const hosts: readonly HostName[] = ["a", "b", "q", "c"];
-/** Of the figures in /proc/PID/stat and /proc/stat. */
+/** Unit of the times in /proc/PID/stat and /proc/stat. */
 const ticksPerSecond = 100;
 
 type Reading = { readonly atMs: number; readonly busySeconds: number; readonly byPid: ReadonlyMap<number, Process> };
@@ -17,7 +14,7 @@ type Process = { readonly name: string; readonly seconds: number };
 /** Percent of one core, by host and program; `others` is what ran outside of the lab. */
 export type ProcessorShares = Readonly<Record<string, number>>;
 
-/** Starts to count; the function it returns ends it. Processes that end in between are not seen. */
+/** Starts measuring, and returns the function that stops it. Processes that exit in between are missed. */
 export function countProcessorTime(lab: Lab): () => ProcessorShares {
   const before = readAll(lab);
   return () => {
@@ -47,7 +44,7 @@ export function readMebibytes(pid: number, field: "VmRSS" | "VmHWM" | "RssAnon")
   return round(Number(present(line?.[1], `${field} of ${pid}`)) / 1024);
 }
 
-/** The processor time of the threads that a process has now, to the microsecond instead of the tick. */
+/** The CPU time of the threads that a process has now, to the microsecond instead of the tick. */
 export function readThreadsMs(pid: number): number {
   return readdirSync(`/proc/${pid}/task`).reduce((sum, thread) => sum + readThreadMs(pid, Number(thread)), 0);
 }
@@ -63,7 +60,7 @@ function readAll(lab: Lab): Reading {
       try {
         byPid.set(pid, { name: `${host} ${nameOf(pid)}`, seconds: readProcessorSeconds(pid) });
       } catch {
-        // It ended while we looked.
+        // The process has exited since it was listed.
       }
     }
   }

@@ -1,4 +1,4 @@
-/** Work in the guest that only needs its processor, at given rates of checkpoints. */
+/** Slowdown of CPU-bound work in the guest at fixed checkpoint rates. */
 import { withLab } from "../lab/hosts.ts";
 import { round } from "../lab/clients/figures.ts";
 import { type Bench, samplesOf } from "./bench.ts";
@@ -8,7 +8,7 @@ const seconds = 20;
 /** About a second of work under TCG. */
 const turns = 50_000;
 
-/** The interval is from the end of a pause to the next, so it leaves room for the pause. */
+/** The interval runs from the end of one pause to the next, so it excludes the pause. */
 const rates = [
   { perSecond: 20, intervalMs: 43, slowerPercentMax: 20 },
   { perSecond: 40, intervalMs: 19, slowerPercentMax: 35 },

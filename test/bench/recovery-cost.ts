@@ -1,9 +1,9 @@
 /**
- * What recovery points cost a protected guest: requests, processor time of its host, and the time of a takeover; see
+ * Cost of recovery points for a protected VM: throughput, host CPU time and failover time; see
  * turns.ts.
  *
  * The guest is the small one. Whenever points are turned on its disk is compared with the vault, so only a small disk allows many
- * turns. Each of its requests waits for a synced write, and a database's own background work does not blur the figures.
+ * turns. Each of its requests waits for a synced write, and a database's own background work does not blur the results.
  */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -21,7 +21,7 @@ import { processDeath, strikeOnce, takenGuestName } from "./takeover.ts";
 import { compareTurns, countRates, listTurns, meanOf, type TakenTurn, type TurnSamples } from "./turns.ts";
 
 const measuredSeconds = 140;
-/** Two turns with points follow one another, and with the shortest objective there is a point in them. */
+/** Two turns with points are consecutive, so with the shortest RPO they contain a point. */
 const turnMs = 2_000;
 const objectiveSeconds = 5;
 const warmUpMs = 4_000;

@@ -1,6 +1,6 @@
 /**
- * Recovery points of PostgreSQL over a slow line: the age of the newest point, and the bytes that cross the line. The guest runs in
- * HighAvailability, and a transaction is one statement: under emulation it does not reach the wanted rate otherwise.
+ * Recovery points of PostgreSQL over a slow WAN link: age of the latest point, and bytes transferred. The VM runs in
+ * HighAvailability mode, and a transaction is one statement: under emulation it cannot reach the target rate otherwise.
  */
 import { type ChildProcess } from "node:child_process";
 import { once } from "node:events";
@@ -48,7 +48,7 @@ export function measureRecoveryLine(bench: Bench): Promise<Figure[]> {
     cluster.start();
     const vault = await startFarVault(lab);
     const line = startLine(lab);
-    orderPoints(lab, guest.name, { vault, objectiveSeconds }); // The first copy does not use the slow line.
+    orderPoints(lab, guest.name, { vault, objectiveSeconds }); // The first copy does not use the slow link.
     await bench.waitForServices(lab, guest);
     await cluster.waitUntilProtected(patienceMs);
     const scriptPath = join(lab.logDirectory, "transaction.sql");

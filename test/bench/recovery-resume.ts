@@ -1,9 +1,8 @@
 /**
- * Whether transfers resume after a broken line: the first copy, and catching up after six hours without a line. Engine's recording,
- * courier and vault are real. The guest is simulated, and makes the writes of six hours without waiting between them.
+ * Resumption of transfers after a WAN failure: the initial copy, and catching up after a six-hour outage. Write log,
+ * courier and vault are real. The VM is simulated, and issues six hours of writes without delay.
  *
- * The data does not compress, and the line breaks each time it has carried a quarter of it. So a transfer that began anew each time
- * would never end.
+ * The data is incompressible, and the link fails after each quarter of it, so a transfer that restarted would never finish.
  */
 import { randomBytes } from "node:crypto";
 import { mkdtemp, open, readFile, rm, truncate, writeFile } from "node:fs/promises";
@@ -29,7 +28,7 @@ const placesCount = 8192;
 const diskBytes = placesCount * writeBytes;
 /** With one write a second that is 1.3 GiB, more than the log takes. */
 const outageSeconds = 6 * 3600;
-/** What was in buffers when the line broke is sent twice. */
+/** Data that was buffered when the link failed is sent twice. */
 const ratioMax = 1.25;
 const patienceMs = 600_000;
 
@@ -93,7 +92,7 @@ function openSource(order: RecoveryOrder, path: string): RecoverySource {
   return source;
 }
 
-/** Writes to these places while there is no line, and then counts what the line carries until the next point. */
+/** Writes these blocks while the link is down, then counts the bytes transferred until the next point. */
 async function measureTransfer(setup: Setup, what: string, places: readonly number[]): Promise<Figure> {
   const { path, source, courier, line } = setup;
   line.setSilent(true);

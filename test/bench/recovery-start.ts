@@ -1,6 +1,6 @@
 /**
- * How soon a guest answers after `twinrun vault start`, from a point without and one with memory. Both are measured in turns with
- * the boot of the same guest in a plain QEMU.
+ * Time from `twinrun vault start` until the VM responds, from points without and with memory. Both alternate with a
+ * boot of the same VM in a plain QEMU.
  */
 import { assert, present } from "../../src/lib/assert.ts";
 import { type ControlResults } from "../../src/recovery/vault/cli/control-messages.ts";

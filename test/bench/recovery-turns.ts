@@ -1,4 +1,4 @@
-/** Switches recovery points on and off for measurements in turns (turns.ts), and says what they add. */
+/** Switches recovery points on and off for measurements in turns (turns.ts), and reports their overhead. */
 import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { type Cluster } from "../lab/cluster.ts";
@@ -29,8 +29,7 @@ export async function switchPoints(cluster: Cluster, guest: string, order: Point
 }
 
 /**
- * Couriers and the vault get only the processor time that nobody else wants. Outside of the lab they are on other computers than
- * the guest, and would take none of its time.
+ * Gives couriers and the vault idle CPU priority. In production they run on other hosts and take no CPU time from the VM.
  */
 export function idleSenders(lab: Lab): void {
   const isSender = (pid: number): boolean => /main[/](courier|vault)|qemu-storage-daemon/.test(readCommandLine(pid));
@@ -40,7 +39,7 @@ export function idleSenders(lab: Lab): void {
   }
 }
 
-/** A kernel with autogroups shares the processors between sessions first, and each of these processes has its own. */
+/** A kernel with autogroups shares the CPUs between sessions first, and each of these processes has its own. */
 function idleSession(pid: number): void {
   try {
     writeFileSync(`/proc/${pid}/autogroup`, "19");
@@ -53,11 +52,11 @@ function readCommandLine(pid: number): string {
   try {
     return readFileSync(`/proc/${pid}/cmdline`, "utf8");
   } catch {
-    return ""; // It ended while we looked.
+    return ""; // The process has exited since it was listed.
   }
 }
 
-/** A figure whose target is that points add no more than the noise. */
+/** A result whose target is that points add no more than the noise. */
 export function describeAdded(what: string, unit: string, samples: TurnSamples): Figure {
   const { added, noise } = compareTurns(samples);
   return {

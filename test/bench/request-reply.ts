@@ -1,4 +1,4 @@
-/** Small guests: their pauses, and what protection adds to a request that is answered after a synced write. */
+/** Request-reply benchmark on small VMs: checkpoint pauses, and the latency added to a request with a synced write. */
 import { withLab } from "../lab/hosts.ts";
 import { round } from "../lab/clients/figures.ts";
 import { type Bench, type Load, type GuestHardware } from "./bench.ts";
@@ -8,7 +8,7 @@ import { quantilesOf, type Figure } from "./row.ts";
 const seconds = 20;
 const warmUpSeconds = 4;
 
-/** Every disk of a guest is written, and every processor has a client. */
+/** Every disk of a guest is written, and every vCPU has a client. */
 const guests: readonly { readonly name: string; readonly clients: string; readonly hardware: GuestHardware }[] = [
   { name: "busybox guest", clients: "one client", hardware: {} },
   { name: "busybox guest with two disks", clients: "two clients, a disk each", hardware: { disksCount: 2 } },
@@ -46,8 +46,8 @@ function measureGuest(bench: Bench, { name, clients, hardware }: (typeof guests)
 }
 
 /**
- * Added at a quantile: the protected quantile less the unprotected one. Both are held against the unprotected median: the
- * wider the unprotected distribution is, the harder that makes nothing.
+ * Added latency is the protected quantile minus the unprotected one. Both targets are relative to the unprotected
+ * median, so they do not depend on the spread of the unprotected distribution.
  */
 function compareLatency(name: string, alone: Load, guarded: Load): Figure {
   const [before, after] = [alone, guarded].map(({ samples }) => quantilesOf(samples.map(({ value }) => value)));

@@ -1,6 +1,6 @@
 /**
- * How much faster a standby is in sync again that lacks a known hundredth of a disk than one that needs everything. The disk has
- * 4 GiB of data that no hash and no hole makes shorter, so that fixed costs do not count for much.
+ * Speedup of a delta resync of 1 % of a disk over a full resync. The disk has 4 GiB of data without duplicates or
+ * holes, so that fixed costs are negligible.
  */
 import { closeSync, openSync, truncateSync, writeSync } from "node:fs";
 import { randomFillSync } from "node:crypto";
@@ -73,7 +73,10 @@ function resyncFull(lab: Lab, cluster: Cluster, fullResync: string): Promise<Log
   return waitForResync(lab, cluster, { before, disks: "full" });
 }
 
-/** The first of its kind, and the pair whole: a busy machine may tear the session once more, which costs a comparison. */
+/**
+ * Waits for the first resync of this kind, and for protection. A busy host may drop the session again, which adds a
+ * comparison.
+ */
 async function waitForResync(
   lab: Lab,
   cluster: Cluster,
@@ -83,7 +86,7 @@ async function waitForResync(
     readResyncs(lab, "a")
       .slice(before)
       .find((resync) => resync.disks === disks);
-  await cluster.waitFor(`a ${disks} copy is whole`, () => find() !== undefined, patienceMs);
+  await cluster.waitFor(`a ${disks} copy is complete`, () => find() !== undefined, patienceMs);
   await cluster.waitUntilProtected(patienceMs);
   return present(find(), "a copy");
 }

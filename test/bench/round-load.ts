@@ -1,8 +1,8 @@
 /**
- * `node round-load.ts COUNT`: prints as JSON the processor time of COUNT rounds of monitoring, without their transport.
+ * `node round-load.ts COUNT`: prints as JSON the CPU time of COUNT rounds of monitoring, without their transport.
  *
  * The agents' code reads real files of /proc and of control groups, those of this process for every guest. Engines and prober are
- * played. Ten minutes of rounds come first, without pauses; the measured ones have their real pauses, so caches are cold.
+ * fakes. Ten minutes of rounds come first, without pauses; the measured ones have their real pauses, so caches are cold.
  */
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -75,7 +75,7 @@ function writeTotals(role: string, index: number): string {
   } satisfies EngineTotals);
 }
 
-/** Returns what makes the text of the node's answer in a round from the text that each of its engines sends. */
+/** Returns a function that builds the node's response for a round from the totals that each engine sends. */
 function playAgent(node: string, role: "primary" | "standby"): (totals: string, atMs: number) => Promise<string> {
   let sent = writeTotals(role, 0);
   const playGuest = (): MeasuredGuest => {
@@ -117,7 +117,7 @@ function judge(samples: string, figures: readonly string[], atMs: number): void 
   }
 }
 
-/** Of all threads, so that of the garbage collector counts. */
+/** CPU time of all threads, including the garbage collector's. */
 function readUsedMs(): number {
   const { user, system } = process.cpuUsage();
   return (user + system) / 1_000;
@@ -142,5 +142,5 @@ for (let index = 0; index < warmCount + Number(process.argv[2]); index += 1) {
   costs.push({ agentsMs: answeredMs - fromMs, operatorMs: readUsedMs() - answeredMs });
 }
 const state = findings.readNewest("shop", "guest-0")?.probes[0]?.state;
-assert(state === "Met", `the played guest is ${state}`);
+assert(state === "Met", `the fake VM is ${state}`);
 process.stdout.write(JSON.stringify(costs.slice(warmCount + 1)));

@@ -1,4 +1,4 @@
-/** One figure of the benchmark against its target, and how a person reads it. */
+/** Benchmark results with their targets, and their formatting as a table. */
 import { round } from "../lab/clients/figures.ts";
 
 export type Row = {
@@ -9,11 +9,11 @@ export type Row = {
   readonly max?: number;
   /** The same without protection, in the same run on the same machine with the same guest settings. */
   readonly unprotected?: number;
-  /** The protected figure over the unprotected one; of an added latency: what was added over what there was. */
+  /** Protected value divided by the unprotected one. For an added latency, the numerator is the added part. */
   readonly ratio?: number;
   readonly target: string;
   readonly met: boolean;
-  /** What explains the figure, such as the phases of a pause. */
+  /** Supporting detail, such as the phases of a pause. */
   readonly detail?: Readonly<Record<string, unknown>>;
 };
 
@@ -31,7 +31,7 @@ export function quantilesOf(samples: readonly number[]): Quantiles {
 
 export const median = (samples: readonly number[]): number => quantilesOf(samples).p50;
 
-/** A Markdown table, which is a table for people too. */
+/** Formats an aligned Markdown table. */
 export function formatTable(rows: readonly Row[]): string {
   const cells = rows.map((row) => [
     row.name,

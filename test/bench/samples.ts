@@ -1,4 +1,4 @@
-/** Reads what clients and engines wrote down, one sample a line. */
+/** Readers for the sample files of clients and engines, which have one sample per line. */
 import { existsSync, readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -35,7 +35,7 @@ export async function readEngineSamples(
   return samples;
 }
 
-/** Samples of a client: when it asked, and for how long it waited. */
+/** Reads a client's samples: the time and latency of each request. */
 export function readClientSamples(path: string): TimedSample[] {
   return readFileSync(path, "utf8")
     .split("\n")

@@ -1,7 +1,7 @@
 /**
- * Whether a guest of any size gets protected: 64 and 256 GiB, of which the guest's kernel uses little and a GiB is filled from
- * outside. The rest costs no memory, and yet is watched for writes, listed and told like any other. The time from the first
- * attempt until the guest is protected is held against that of the copy alone: attempts that fail, and begin anew, show in it.
+ * Time to protect large VMs: 64 and 256 GiB, of which the guest kernel uses little and one GiB is filled from outside.
+ * The rest is unallocated, but is tracked and replicated like any other memory. The time from the first attempt until
+ * the VM is protected is compared with that of the copy alone, which exposes retries.
  */
 import { round } from "../lab/clients/figures.ts";
 import { withLab } from "../lab/hosts.ts";

@@ -1,6 +1,6 @@
 /**
- * A TCP relay with the rate and delay of a long line, for kernels without netem. A program: {@link SlowLineOptions} as JSON in its
- * first argument. It answers each message on its IPC channel with the bytes that it has carried in both directions.
+ * A TCP relay with the rate and delay of a WAN link, for kernels without netem. Takes {@link SlowLineOptions} as JSON
+ * in its first argument. Replies to each IPC message with the bytes transferred in both directions.
  */
 import { connect, createServer, type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";

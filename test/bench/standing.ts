@@ -1,4 +1,4 @@
-/** What protection costs while nothing happens, and whether eight guests at once keep their latency bound. */
+/** Cost of an idle protected VM, and latency of eight concurrent VMs against their bound. */
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
@@ -112,11 +112,11 @@ export async function measureCrowd(bench: Bench): Promise<Figure[]> {
   });
 }
 
-/** Of all requests of all clients, from asking to the reply. */
+/** Latency quantiles over all requests of all clients. */
 const repliesOf = (loads: readonly Load[]): Quantiles =>
   quantilesOf(loads.flatMap(({ samples }) => samples.map(({ value }) => value)));
 
-/** The engine's own word on its contract. */
+/** True if the engine reports that it exceeds its latency bound. */
 const isOutsideBound = ({ report }: GuestView): boolean =>
   report?.conditions.some(({ type, status }) => type === "LatencyWithinBound" && status === "False") === true;
 
@@ -147,7 +147,7 @@ function summarizeCrowd(each: readonly EngineSamples[], context: CrowdContext): 
         worstP99,
         saidToBeOutside: outside,
         phases: Object.fromEntries(phases),
-        // The same eight clients wait for the two processors without protection too.
+        // The same eight clients wait for the two CPUs without protection too.
         unprotectedReplies: repliesOf(alone),
         protectedReplies: repliesOf(guarded),
         processor,

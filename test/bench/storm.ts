@@ -1,6 +1,6 @@
 /**
- * What becomes of a guest that changes 500 MiB of its memory over and over, as fast as it can, while it is to be protected: it is
- * protected, slowed down as far as its owner allows, or told within a minute why it is not. It never stands still for long.
+ * Protection of a VM that rewrites 500 MiB of memory as fast as it can. Either it becomes protected, throttled within
+ * its configured limit, or the reason is reported within a minute. It is never paused for long.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { round } from "../lab/clients/figures.ts";
@@ -12,10 +12,10 @@ import { type Figure } from "./row.ts";
 
 const hotMiB = 500;
 const memoryMiB = 1_280;
-/** An emulated guest changes some 100 MiB a second: this is to it what a link of 1 Gbit/s is to a real one. */
+/** An emulated VM dirties about 100 MiB/s, so this corresponds to a 1 Gbit/s link for a real one. */
 const linkMiBPerSecond = 40;
 const patienceMs = 240_000;
-/** Goes on when the question is answered: a protected guest is to stay so. */
+/** Extra run time after the outcome, to check that a protected VM stays protected. */
 const afterSeconds = 15;
 const stopMsMax = 100;
 const answerSecondsMax = 60;
@@ -53,7 +53,7 @@ function weather(bench: Bench, maxSlowdownPercent: number): Promise<Figure> {
     cluster.startAgent("b");
     let answer: Answer | undefined;
     await cluster.waitFor(
-      "the guest is protected, or told why not",
+      "the VM is protected, or the reason is reported",
       (views) => (answer = findAnswer(views)) !== undefined,
       patienceMs,
     );

@@ -1,7 +1,7 @@
 /**
- * A planned switchover on two hosts, back and forth: the longest that a client of the guest waits for a reply, beside what it waits
- * for when QEMU moves the same guest by itself. After the guest runs, either way, it is emulation that takes long: QEMU translates
- * the guest's code anew. On a cluster see cluster.ts.
+ * Switchover benchmark on two hosts: the longest client wait, compared with QEMU's own live migration of the same VM.
+ * In both cases emulation dominates once the VM runs, because QEMU retranslates the guest's code. For a cluster, see
+ * cluster.ts.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../src/lib/assert.ts";
@@ -51,7 +51,7 @@ export type Switchovers = {
   readonly gaps: readonly number[];
   readonly runsAfterMs: readonly number[];
   readonly repliesCount: number;
-  /** Of the same guest, moved by QEMU alone. */
+  /** Gaps of the same VM under QEMU's own live migration. */
   readonly unprotectedGaps?: readonly number[] | undefined;
 };
 

@@ -1,6 +1,6 @@
 /**
- * How long nobody runs the guest when its QEMU dies, and when its host falls silent. Measured on the hosts' clock from the
- * strike to the running guest; clients that check every reply stand by.
+ * Failover time after a QEMU crash and after a host failure, measured on the hosts' clock from the fault until the VM
+ * runs. Clients verify every reply meanwhile.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert, present } from "../../src/lib/assert.ts";

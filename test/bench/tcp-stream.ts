@@ -1,8 +1,8 @@
 /**
- * One TCP stream without anything on top, as a measure for what goes over the same network.
+ * One raw TCP stream, as a throughput baseline for the same network.
  *
  *   node tcp-stream.ts receive HOST PORT      listens for one stream, and prints its MiB/s
- *   node tcp-stream.ts send HOST PORT MIB     sends so much
+ *   node tcp-stream.ts send HOST PORT MIB     sends MIB mebibytes
  */
 import { connect, createServer } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";

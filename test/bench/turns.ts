@@ -1,6 +1,5 @@
 /**
- * Measurements with and without something in turns on one guest. Neighbouring turns are compared, so that a machine that gets slower
- * or faster affects both alike.
+ * A/B measurements in alternating turns on one VM. Adjacent turns are compared, so that changes in host speed cancel out.
  */
 import { round } from "../lab/clients/figures.ts";
 import { type Interval, readClientSamples } from "./samples.ts";

@@ -1,5 +1,5 @@
 /**
- * One measurement of vault-cost.ts: `node test/bench/vault-cost-run.ts TREE SCENARIO GIB [encrypted]` prints its figures as JSON.
+ * One measurement of vault-cost.ts: `node test/bench/vault-cost-run.ts TREE SCENARIO GIB [encrypted]` prints its results as JSON.
  *
  * The vault of the source tree TREE runs in this process, and a scripted courier sends it one VM over TLS.
  * Only the store's clock is simulated. CPU time is that of this process, including the courier, and of the storage daemon.
@@ -24,14 +24,14 @@ import { readProcessorSeconds } from "./processor-time.ts";
 const MIB = 2 ** 20;
 const PAGE_BYTES = 4096;
 const HOUR_MS = 3_600_000;
-/** How often a courier cuts a point with the default objective of 60 s. */
+/** Interval between points at the default RPO of 60 s. */
 const POINT_EVERY_MS = 47_000;
 const HASHES_PER_REQUEST = HASHES_PER_FRAME_MAX / 4;
 
 const [tree = ".", scenario = "", gibibytes = "", encrypted] = process.argv.slice(2);
 const diskBytes = Number(gibibytes) * 1024 * MIB;
 
-/** Folders differ between commits. */
+/** Directories differ between commits. */
 const load = (pattern: string): Promise<unknown> =>
   import(resolve(tree, present(globSync(pattern, { cwd: tree })[0], `${pattern} in ${tree}`)));
 const { GuestStore } = (await load("src/**/store/guest-store.ts")) as typeof Stores;

@@ -1,4 +1,6 @@
-/** Whether the vault's cost follows the change and not the size of the disk, in this checkout and in a baseline commit. */
+/**
+ * Checks that the vault's cost scales with the changes and not with the disk size, in this checkout and in a baseline commit.
+ */
 import { execFile } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -9,7 +11,7 @@ import { round } from "../lab/clients/figures.ts";
 import { type Bench } from "./bench.ts";
 import { type Figure } from "./row.ts";
 
-/** Returns one figure of a run of vault-cost-run.ts with these arguments. */
+/** Returns one metric of a run of vault-cost-run.ts with these arguments. */
 type Read = (run: string, figure: string) => Promise<number>;
 type Target = {
   readonly name: string;

@@ -1,4 +1,4 @@
-/** What the store of a vault takes while it has as many layers as it may, and merges the oldest all the time. */
+/** Write throughput of a vault's store at its maximum number of layers, while the oldest are merged continuously. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -63,7 +63,7 @@ class StoreWriter {
     this.#store = store;
   }
 
-  /** With so much of the disk written, in places all over it. */
+  /** Creates a point from this many MiB of random writes. */
   async makePoint(mebibytes: number): Promise<void> {
     for (let bytes = 0; bytes < mebibytes * mebibyte; bytes += writeBytes) {
       await this.#store.write(0, writeBytes * this.#random.below(diskBytes / writeBytes), this.#data);

@@ -1,4 +1,4 @@
-/** How soon a person is told of a lost node, and what memory the watchdog needs for it. */
+/** Time from the loss of a node to the notification, and the watchdog's memory usage. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { assert } from "../../src/lib/assert.ts";
 import { TELL_EVERY_MS } from "../../src/monitoring/api/watchdog-report.ts";
@@ -42,7 +42,7 @@ function loseNode(guestsCount: number, share: number): Promise<Run> {
     const { atMs } = await place.waitForNotice(1);
     place.sites.dead.clear();
     await place.waitForNotice(2);
-    assert(place.listNotices().length === 2, "there is one notice, and one of the recovery");
+    assert(place.listNotices().length === 2, "one notification of the failure and one of the recovery");
     const { pid } = place.watchdog;
     const [residentMiB, ownMiB] = [readMebibytes(pid, "VmRSS"), readMebibytes(pid, "RssAnon")];
     return { seconds: (atMs - lostAtMs) / 1_000, residentMiB, ownMiB };
