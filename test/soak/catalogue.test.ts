@@ -1,4 +1,4 @@
-/** What a soak is made of: every kind comes, in the order that the seed says. */
+/** Round selection: every kind occurs, in an order determined by the seed. */
 import { describe, expect, test } from "@jest/globals";
 import { Random } from "../../src/lib/random.ts";
 import { Deck, findRound, roundNames, RoundChoice } from "./catalogue.ts";
@@ -9,7 +9,7 @@ const drawMany = (seed: number, count: number): string[] => {
 };
 
 describe("rounds", () => {
-  test("have names of their own", () => {
+  test("have unique names", () => {
     expect(new Set(roundNames).size).toBe(roundNames.length);
     expect(roundNames.map((name) => findRound(name).name)).toEqual(roundNames);
   });
@@ -19,7 +19,7 @@ describe("rounds", () => {
     expect(drawMany(7, 200)).not.toEqual(drawMany(8, 200));
   });
 
-  test("all come in a soak of a thousand faults, and in many short ones", () => {
+  test("all occur in a soak of a thousand faults, and in many short ones", () => {
     expect(new Set(drawMany(1, 700))).toEqual(new Set(roundNames));
     const short = Array.from({ length: 400 }, (_, seed) => drawMany(seed, 25));
     expect(new Set(short.flat())).toEqual(new Set(roundNames));
@@ -36,7 +36,7 @@ describe("rounds", () => {
   });
 });
 
-test("a deck gives every card before any comes again, as often as it weighs", () => {
+test("a deck yields every entry as often as its weight before it repeats", () => {
   const deck = new Deck(new Random(3), [
     ["often", 3],
     ["once", 1],

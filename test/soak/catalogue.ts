@@ -1,4 +1,4 @@
-/** Everything that a round of the soak can be about, by name, and how often each comes. */
+/** Catalogue of soak rounds, with their names and weights. */
 import { present } from "../../src/lib/assert.ts";
 import { type Random } from "../../src/lib/random.ts";
 import { type SoakFault, type FaultName } from "./fault.ts";
@@ -50,14 +50,14 @@ const all = new Map(
 );
 
 export const roundNames: readonly FaultName[] = [...all.keys()];
-/** Deaths at a step of the protocol: many, and each of them alike. */
+/** Crashes at a protocol step. They are numerous and similar. */
 export const failPointNames: ReadonlySet<FaultName> = new Set(failPoints.map(({ round }) => round.name));
 
 export function findRound(name: FaultName): Round {
   return present(all.get(name), `a fault named ${name}`);
 }
 
-/** Each of `entries` as often as it weighs, in an order of its own, before any comes again. */
+/** Weighted sampling without replacement. The deck is refilled when it is empty. */
 export class Deck<T> {
   readonly #random: Random;
   readonly #all: readonly T[];
@@ -90,7 +90,7 @@ export class RoundChoice {
   readonly #chosen: Deck<Round> | undefined;
   #roundsCount = 0;
 
-  /** `names`: only these, one as often as the other. */
+  /** `names` restricts the rounds to these, with equal weights. */
   constructor(random: Random, names: readonly FaultName[] | undefined) {
     this.#chosen =
       names === undefined
@@ -121,7 +121,7 @@ export class RoundChoice {
   }
 }
 
-/** What may happen while the standby is being copied to. */
+/** Faults that may be injected during a resync. */
 export const duringCopy: readonly Extract<Round, { readonly tag: "single" }>[] = plain.flatMap(({ round }) =>
   round.tag === "single" && round.fault.duringCopy ? [round] : [],
 );

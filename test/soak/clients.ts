@@ -1,6 +1,6 @@
 /**
- * The clients of the soak. They never reconnect: they are replaced only where a guest is to lose its memory, which ends their
- * connections by the rules; what they were told by then has to be on its disks.
+ * Soak clients. They never reconnect, and are replaced only when a fault is expected to reboot a VM. Every write that
+ * was acknowledged by then must be on its disks.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../src/lib/assert.ts";
@@ -18,21 +18,21 @@ import { type PairHost } from "../lab/placement.ts";
 
 /** Longer than any fault that is survived lasts, on a slow machine too. */
 const STALL_MS = 120_000;
-/** Of clients that are to lose their connections. */
+/** Stall timeout of clients that are expected to lose their connections. */
 const DOOMED_STALL_MS = 5_000;
 /** Shorter waits are not listed one by one: there are too many in an hour. */
 export const GAP_MS = 300;
 const usual = { connectionsCount: 4, thinkMs: 20, gapMs: GAP_MS };
-/** Two looks apart in which a client would have told of a reply. */
+/** Poll interval, long enough for a client to report a reply. */
 const STILL_MS = 800;
 
 export class SoakClients {
   readonly #cluster: Cluster;
   #now: readonly Witness[] = [];
   #repliesBefore = 0;
-  /** Of clients that were stopped and had nothing to lose. */
+  /** Results of clients that were stopped normally. */
   readonly results: WitnessResult[] = [];
-  /** Replies to clients that lost their connections by the rules. */
+  /** Replies to clients that lost their connections in an expected reboot. */
   doomedReplies = 0;
 
   constructor(cluster: Cluster) {
@@ -51,7 +51,7 @@ export class SoakClients {
     this.#now = this.#startAll(STALL_MS);
   }
 
-  /** Whatever any of them was ever told is checked; returns what is wrong on a disk. */
+  /** Stops the clients, verifies all acknowledged writes on the disks, and returns the errors. */
   async stop(): Promise<readonly string[]> {
     const results = await stopWitnesses(this.#now);
     this.#repliesBefore += countReplies(this.#now);
@@ -60,29 +60,29 @@ export class SoakClients {
     return this.#findMissing(results);
   }
 
-  /** Every client of every guest has got a reply since now. */
+  /** Waits until every client has received a new reply. */
   async goOn(timeoutMs: number): Promise<void> {
     const before = this.#now.map(({ client }) => client.progress.repliesCount);
     await this.#cluster.waitFor(
-      "the clients of every guest go on",
+      "the clients of every VM make progress",
       () => this.#now.every(({ client }, index) => client.progress.repliesCount > (before[index] ?? 0)),
       timeoutMs,
     );
   }
 
-  /** Nobody is told anything by `guest` any more. */
+  /** Waits until `guest` no longer replies to any client. */
   async waitUntilStill(guest: string, timeoutMs: number): Promise<void> {
     const own = this.#now.filter((witness) => witness.guest === guest);
     const deadlineMs = Date.now() + timeoutMs;
     for (let before = -1, now = countReplies(own); now !== before; before = now, now = countReplies(own)) {
       if (Date.now() > deadlineMs) {
-        throw new Error(`${guest} goes on, which it may not`);
+        throw new Error(`${guest} still replies, but should be paused`);
       }
       await sleep(STILL_MS);
     }
   }
 
-  /** Lets clients write until their guests are gone: returns what they were told and is not there, or is wrong in another way. */
+  /** Runs writing clients while `end` reboots their VMs. Returns lost acknowledged writes and other errors. */
   async endWith(end: () => Promise<void>): Promise<readonly string[]> {
     const doomed = this.#startAll(DOOMED_STALL_MS);
     try {
@@ -103,7 +103,7 @@ export class SoakClients {
   async #waitForReplies(witnesses: readonly Witness[]): Promise<void> {
     const enough = 40;
     await this.#cluster.waitFor(
-      "the clients have something to lose",
+      "the clients have acknowledged writes",
       () => witnesses.every(({ client }) => client.progress.repliesCount >= enough),
       STALL_MS,
     );

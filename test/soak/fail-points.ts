@@ -1,6 +1,6 @@
 /**
- * Deaths at a named step of the protocol (fail-point.ts). `occasion` brings the step about where it does not come by
- * itself; it is chosen such that the pair survives by its rules: with the standby's help gone, the guest's QEMU is left alone.
+ * Crashes at a named protocol step (fail-point.ts). `occasion` provokes steps that do not occur in steady state. It is
+ * chosen so that the pair must survive: the primary's QEMU is never killed while the standby is unavailable.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Cluster, type GuestView } from "../lab/cluster.ts";
@@ -36,7 +36,8 @@ const failPoints: readonly FailPoint[] = [
     victims: ["engine"],
     occasion: "standbyLost",
   },
-  // Every checkpoint of a whole pair passes it too; to strike there, with the heir killed a moment later, is no fault to survive.
+  // Every checkpoint passes this step. Arming it before the standby is killed could cause a double fault that is not
+  // survivable.
   { side: "primary", steps: ["captured"], victims: ["engine"], occasion: "standbyReturns" },
   {
     side: "standby",
@@ -87,14 +88,14 @@ function planFailPoint(point: FailPoint, step: string, victim: string): SoakFaul
 const occasionSays: Readonly<Record<Occasion, string>> = {
   none: "",
   standbyLost: "after its standby was killed",
-  standbyStarts: "while it starts anew",
+  standbyStarts: "while it restarts",
   standbyReturns: "while its standby comes back",
   linksCut: "after both links were cut",
   switchOver: "during a switchover",
   primaryEngineLost: "after the primary's engine was killed",
 };
 
-/** Arms, then provokes; where the victim is a process that only starts, the other way round. Returns when it struck. */
+/** Arms the fail point and provokes it, in reverse order if the victim has yet to start. Returns the time of the fault. */
 const occasions: Readonly<Record<Occasion, (situation: Situation, arm: () => Promise<void>) => Promise<number>>> = {
   none: async (_, arm) => {
     await arm();
@@ -136,11 +137,11 @@ const occasions: Readonly<Record<Occasion, (situation: Situation, arm: () => Pro
   },
 };
 
-/** Again while the quorum does not answer: it may have been the fault before, and start only now. */
+/** Retries while the quorum is unreachable: it may still be restarting after the previous fault. */
 async function askForSwitchover(cluster: Cluster, host: PairHost, guest: string): Promise<void> {
   const deadlineMs = Date.now() + strikeTimeoutMs;
   const isTooEarly = async (): Promise<boolean> => {
-    // The answer may die with the engine that was to give it.
+    // The engine may crash before it responds.
     const answer = await cluster.switchOver(host, guest).catch(() => undefined);
     return answer?.accepted === false && answer.message.includes("needs the quorum");
   };
@@ -149,7 +150,7 @@ async function askForSwitchover(cluster: Cluster, host: PairHost, guest: string)
   }
 }
 
-/** What changes when somebody dies. */
+/** Values that change when a process crashes. */
 type Life = { readonly engineRestarts: number; readonly qemu: number | null };
 
 async function readLife(cluster: Cluster, host: PairHost, guest: string): Promise<Life> {
@@ -165,7 +166,7 @@ type ExpectedDeath = {
   readonly deathsCount: number;
 };
 
-/** A fail point that never strikes would look like a pair that survives it. */
+/** A fail point that never fires would look like a pair that survives it. */
 async function waitForDeath(cluster: Cluster, expected: ExpectedDeath, otherwise: string): Promise<void> {
   const { host, guest, before, victim, deathsCount } = expected;
   const deadlineMs = Date.now() + strikeTimeoutMs;

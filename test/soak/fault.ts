@@ -1,53 +1,53 @@
-/** What a fault of the soak is: how it is done to a running pair, and how it is undone. */
+/** Soak fault definition: injection into a running pair, and healing. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Random } from "../../src/lib/random.ts";
 import { type Cluster } from "../lab/cluster.ts";
 import { type PairHost } from "../lab/placement.ts";
 import { type FaultyDisks } from "./faulty-disks.ts";
 
-/** Of one of the tables beside this file. */
+/** A key of one of the fault tables in this directory. */
 export type FaultName = string;
 
 export type Situation = {
   readonly cluster: Cluster;
   readonly disks: FaultyDisks;
   readonly guest: string;
-  /** Who runs `guest` now. */
+  /** The host that currently runs `guest`. */
   readonly primary: PairHost;
   readonly random: Random;
 };
 
 export type Struck = {
   readonly atMs: number;
-  /** What does not heal by itself. */
+  /** Undoes a fault that does not heal by itself. */
   readonly heal?: () => Promise<void> | void;
-  /** It waits until everything is protected, so for the end of every other fault. */
+  /** Set if healing waits until all VMs are protected, which requires all other faults to be healed. */
   readonly isHealedLast?: true;
 };
 
 export type SoakFault = {
-  /** How often it comes beside the others of its table. */
+  /** Relative frequency within its table. */
   readonly weight: number;
-  /** Whether it is survived while the standby is not in sync yet. */
+  /** True if the pair survives it while the standby is not yet in sync. */
   readonly duringCopy: boolean;
-  /** The host whose power it takes: every QEMU there dies, also that of another guest. */
+  /** The host that it powers off, which kills the QEMU of every VM there. */
   readonly powersOff?: (primary: PairHost) => PairHost;
-  /** How long it lasts before it is healed. */
+  /** Range of its duration before it is healed. */
   readonly lastsMs?: readonly [number, number];
   readonly says: (primary: PairHost) => string;
-  /** Returns when it struck, and for a fault that might go by unseen only then. */
+  /** Injects the fault. If it could go unnoticed, resolves only once it has taken effect. */
   readonly strike: (situation: Situation) => Promise<Struck>;
 };
 
 export const label = (host: PairHost): string => host.toUpperCase();
 
-/** From shorter than any detection to much longer. */
+/** Ranges from below every detection timeout to far above. */
 const USUAL_MS = [50, 3000] as const;
 
-/** As many short ones as long ones: each doubling is as likely as the next. */
+/** Sleeps for a log-uniformly distributed time. */
 export function lastSome(random: Random, [leastMs, mostMs]: readonly [number, number] = USUAL_MS): Promise<void> {
   return sleep(leastMs * (mostMs / leastMs) ** random.fraction());
 }
 
-/** What was to be killed or moved is not there any more, because of another fault at the same time. */
+/** The target of a fault no longer exists, because of a concurrent fault. */
 export class NobodyThere extends Error {}

@@ -1,8 +1,8 @@
 /**
- * What can happen to a pair, one thing at a time, and which of it a pair must survive in the state it is in.
+ * Single faults, and the states in which a pair must survive them.
  *
- * In sync, any single fault is survived. While the standby is only being copied to, the guest lives on one host alone: then
- * nothing may happen to its QEMU or that host, but everything may to the standby, and to the engine and agent beside the guest.
+ * A pair in sync survives any single fault. During a resync the VM exists on one host only. Its QEMU and that host must
+ * not fail then, but the standby may, and so may the primary's engine and agent.
  */
 import { readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -82,7 +82,7 @@ async function powerOff({ cluster, disks }: Situation, host: PairHost): Promise<
   return { atMs, heal: () => disks.powerOn(cluster, host) };
 }
 
-/** Of a process that may be away because of another fault at the same time. */
+/** Kills a process, which a concurrent fault may already have ended. */
 async function kill(strike: () => Promise<number>): Promise<Struck> {
   try {
     return { atMs: await strike() };
@@ -91,7 +91,7 @@ async function kill(strike: () => Promise<number>): Promise<Struck> {
   }
 }
 
-/** Until the guest's sides have done something about a fault, or say that they know of it. */
+/** Waits until a replica reacts to a disk fault or reports it. */
 async function waitForNotice(cluster: Cluster, guest: string, sinceMs: number): Promise<void> {
   const saysSo = ({ name, sides }: GuestView): boolean =>
     name === guest &&
@@ -99,7 +99,7 @@ async function waitForNotice(cluster: Cluster, guest: string, sinceMs: number): 
       ["DiskFailed", "VolumeFull"].some((reason) => hasProblem(sides[host], { type: "DisksHealthy", reason })),
     );
   await cluster.waitFor(
-    `somebody notices that a disk of ${guest} does not work`,
+    `a disk fault of ${guest} is detected`,
     (views) => views.some(saysSo) || cluster.listTransitions(guest, sinceMs).length > 0,
     NOTICE_MS,
   );
@@ -121,7 +121,7 @@ async function failDisk({ faulty }: PlacedDisk, { operation, errno, on }: Failin
   return { atMs, heal: () => faulty[on].repair() };
 }
 
-/** What the guest reads past its page cache meanwhile comes in the end, and is right: it has seen nothing of the error. */
+/** A direct read in the guest during the fault must eventually succeed: the guest never sees the error. */
 async function failPrimaryReads(situation: Situation): Promise<Struck> {
   const { cluster, disks, guest, primary, random } = situation;
   const disk = disks.choose(guest, random);
@@ -132,7 +132,7 @@ async function failPrimaryReads(situation: Situation): Promise<Struck> {
     await heal?.();
     const bytes = await Promise.race([reading, sleep(READ_MS, "nothing", { ref: false })]);
     if (bytes !== "4096") {
-      throw new Error(`a read of 4096 bytes that met an error brought ${bytes}`);
+      throw new Error(`a read of 4096 bytes that met an error returned ${bytes}`);
     }
   };
   return { atMs, heal: healAndRead };
@@ -147,7 +147,7 @@ async function readSectors({ cluster, guest }: Situation, device: string): Promi
   return (await cluster.lab.execute("c", ["bash", "-c", script])).trim();
 }
 
-/** Slow, but far from an error: so many requests a second. */
+/** Requests per second: slow, but far from a timeout. */
 const SLOW = 5;
 
 async function slowDown({ disks, guest, random }: Situation, on: PairHost): Promise<Struck> {
@@ -199,7 +199,7 @@ async function powerOffQuorum({ cluster }: Situation): Promise<Struck> {
 export const quorumVolumeBytes = 256 * 1024;
 export const quorumVolumeOf = (cluster: Pick<Cluster, "lab">): string => join(cluster.lab.diskDirectory("q"), "quorum");
 
-/** Records can be read then, and not be changed. */
+/** Leaves the quorum's records readable but not writable. */
 function fillQuorumVolume({ cluster }: Situation): Promise<Struck> {
   const volume = quorumVolumeOf(cluster);
   const isFiller = (name: string): boolean => name.startsWith("filler-");
@@ -230,25 +230,25 @@ async function switchOver({ cluster, guest, primary }: Situation): Promise<Struc
 
 let fullResyncsCount = 0;
 
-/** It strikes when something is being copied. */
+/** Resolves once the resync has started. */
 async function askFullResync({ cluster, guest }: Situation): Promise<Struck> {
   fullResyncsCount += 1;
   const atMs = Date.now();
   cluster.reassign(guest, { checkpoint: {}, fullResync: `soak-${fullResyncsCount}` });
   await cluster.waitFor(
-    `everything of ${guest} is being copied`,
+    `a full resync of ${guest} has started`,
     () => cluster.listTransitions(guest, atMs).some(({ to }) => to === "syncing"),
     NOTICE_MS,
   );
   return { atMs };
 }
 
-/** As long as it lasts. */
+/** Switches to HighAvailability mode until healed. */
 async function lowerLevel({ cluster, guest }: Situation): Promise<Struck> {
   const setMode = async (mode: "FaultTolerant" | "HighAvailability", outputMode: string): Promise<void> => {
     cluster.setMode(mode, guest);
     await cluster.waitFor(
-      `every guest is protected, ${guest} at the level ${mode}`,
+      `every VM is protected, ${guest} in ${mode} mode`,
       (views) =>
         views.every(
           ({ name, isProtected, report }) => isProtected && (name !== guest || report?.outputMode === outputMode),
@@ -352,7 +352,7 @@ export const plainFaults: Readonly<Record<PlainFaultName, SoakFault>> = {
   stopQuorum: {
     weight: 1,
     duringCopy: true,
-    says: () => "the quorum is away for a while",
+    says: () => "the quorum is down temporarily",
     strike: stopQuorum,
   },
   powerOffQuorum: {
@@ -413,7 +413,7 @@ export const plainFaults: Readonly<Record<PlainFaultName, SoakFault>> = {
     weight: 1,
     duringCopy: true,
     lastsMs: [1000, 10_000],
-    says: (primary) => `a disk of the primary on ${label(primary)} answers nothing`,
+    says: (primary) => `a disk of the primary on ${label(primary)} hangs`,
     strike: (situation) => hang(situation, situation.primary),
   },
   failStandbyWrites: {
@@ -446,32 +446,32 @@ export const plainFaults: Readonly<Record<PlainFaultName, SoakFault>> = {
     weight: 1,
     duringCopy: true,
     lastsMs: [1000, 10_000],
-    says: (primary) => `a disk of the standby on ${label(otherHost(primary))} answers nothing`,
+    says: (primary) => `a disk of the standby on ${label(otherHost(primary))} hangs`,
     strike: (situation) => hang(situation, otherHost(situation.primary)),
   },
   pullPrimaryUplink: {
     weight: 2,
     duringCopy: true,
     lastsMs: [500, 8000],
-    says: (primary) => `the cable to the clients pulled out of ${label(primary)}, the primary's host`,
+    says: (primary) => `uplink unplugged on ${label(primary)}, the primary's host`,
     strike: (situation) => pullUplink(situation, situation.primary),
   },
   pullStandbyUplink: {
     weight: 1,
     duringCopy: true,
-    says: (primary) => `the cable to the clients pulled out of ${label(otherHost(primary))}, the standby's host`,
+    says: (primary) => `uplink unplugged on ${label(otherHost(primary))}, the standby's host`,
     strike: (situation) => pullUplink(situation, otherHost(situation.primary)),
   },
   askFullResync: {
     weight: 2,
     duringCopy: false,
-    says: () => "a full copy asked for",
+    says: () => "full resync requested",
     strike: askFullResync,
   },
   lowerLevel: {
     weight: 2,
     duringCopy: false,
-    says: () => "the level lowered to HighAvailability and raised again",
+    says: () => "mode changed to HighAvailability and back",
     strike: lowerLevel,
   },
 };

@@ -1,4 +1,4 @@
-/** The disks of the soak's guests, each of which can fail on either host. They go with their host's power and come back with it. */
+/** Disks of the soak's VMs, with fault injection on either host. They stop and restart with their host. */
 import { present } from "../../src/lib/assert.ts";
 import { type Random } from "../../src/lib/random.ts";
 import { type Cluster } from "../lab/cluster.ts";
@@ -9,7 +9,7 @@ import { pairHosts, type PairHost, type PlacedGuest } from "../lab/placement.ts"
 export type PlacedDisk = {
   readonly guest: string;
   readonly id: string;
-  /** The guest's own name for it. */
+  /** Device name inside the guest. */
   readonly device: string;
   readonly faulty: Readonly<Record<PairHost, FaultyDisk>>;
 };
@@ -21,7 +21,7 @@ export class FaultyDisks {
     this.all = all;
   }
 
-  /** Before anybody has opened the disks of `guests`. */
+  /** Must be called before the disks of `guests` are opened. */
   static async insert(lab: Lab, guests: readonly PlacedGuest[]): Promise<FaultyDisks> {
     const all: PlacedDisk[] = [];
     for (const { name, specs } of guests) {
@@ -40,14 +40,14 @@ export class FaultyDisks {
     return present(own[random.below(own.length)], `a disk of ${guest}`);
   }
 
-  /** The host boots: its disks first. */
+  /** Boots the host, starting its disks before its agent. */
   async powerOn(cluster: Cluster, host: PairHost): Promise<void> {
     cluster.lab.powerOn(host);
     await Promise.all(this.all.map(({ faulty }) => faulty[host].serve()));
     cluster.startAgent(host);
   }
 
-  /** Of the processes that serve them; they belong to nobody else. */
+  /** PIDs of the disk servers, which are not orphans. */
   get pids(): ReadonlySet<number> {
     return new Set(this.all.flatMap(({ faulty }) => pairHosts.map((host) => faulty[host].pid)));
   }

@@ -93,7 +93,7 @@ async function soakCluster(cluster: Cluster, disks: FaultyDisks, signal: AbortSi
   const clients = new SoakClients(cluster);
   clients.start();
   const outcome = await new Soak({ cluster, disks, clients, killsMax, seed, say, signal, faults, each }).run();
-  say("the clients finish and check everything they were ever told");
+  say("stopping the clients and verifying all acknowledged writes");
   const missingOnDisk = await clients.stop();
   const isComplete = outcome.violation === undefined && !signal.aborted;
   const wrongPoints = vault !== undefined && isComplete ? await vault.finish() : [];
@@ -120,7 +120,7 @@ async function report(outcome: SoakOutcome, clients: SoakClients, missingOnDisk:
       `duplicated ${verdicts.duplicated}, reordered ${verdicts.reordered}, broken ${verdicts.broken}, ` +
       `${verdicts.survived} of ${verdicts.connections} connections survived, ${summary.disksCompared} disk and ` +
       `${summary.memoriesCompared} memory comparisons (median ${summary.memoryComparisonMs.p50Ms} ms); ` +
-      `${clients.doomedReplies} replies of guests that were to boot, all on their disks`,
+      `${clients.doomedReplies} replies before expected reboots, all on disk`,
   );
   if (!passed) {
     say(

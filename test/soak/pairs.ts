@@ -1,9 +1,8 @@
 /**
- * Two faults at once.
+ * Double faults.
  *
- * Those of `survivedPairs` must go by without a client waiting for long. Those of `standstillPairs` must stop
- * the guest safely: nobody
- * can go on by the rules, a person is told why, and when one of the two is over everything goes on, open connections included.
+ * `survivedPairs` must not stall clients for long. `standstillPairs` must pause the VM safely: neither side may
+ * continue, the reason is reported, and the VM resumes with its connections intact when one of the faults is healed.
  */
 import { type Problem } from "../lab/cluster.ts";
 import { otherHost, type PairHost } from "../lab/placement.ts";
@@ -12,14 +11,14 @@ import { type PlainFaultName } from "./faults.ts";
 export type FaultPair = {
   readonly first: PlainFaultName;
   readonly second: PlainFaultName;
-  /** The second strikes when the first has cost the guest its standby. */
+  /** Injects the second fault once the first has left the VM without a standby. */
   readonly whenAlone?: true;
-  /** The second strikes another guest. */
+  /** Injects the second fault into another VM. */
   readonly onOther?: true;
 };
 
 export type StandstillPair = FaultPair & {
-  /** Where a person is told, given who ran the guest. */
+  /** The host that reports the problem, given the primary. */
   readonly toldBy: (primary: PairHost) => PairHost;
   readonly problem: Problem;
 };
@@ -36,19 +35,19 @@ export const survivedPairs: readonly FaultPair[] = [
       ...["pullPrimaryUplink", "isolatePrimary", "askFullResync", "lowerLevel"],
     ] as const
   ).map(pairOf("cutOneLink")),
-  // The quorum sees one side only: that one goes on, whoever it is.
+  // Only one side reaches the quorum, and that side continues.
   ...(["killPrimaryQemu", "powerOffPrimary", "failPrimaryWrites"] as const).map(pairOf("cutQuorumFromPrimary")),
   ...(["cutBothLinks", "powerOffStandby", "failStandbyWrites", "killStandbyQemu"] as const).map(
     pairOf("cutQuorumFromStandby"),
   ),
-  // Without a quorum a pair that is whole again has no need of it.
+  // A pair that reconnects does not need the quorum.
   ...(["cutBothLinksShortly", "killStandbyEngine", "slowPrimaryDisk", "cutOneLink"] as const).map(pairOf("stopQuorum")),
   ...(["killPrimaryQemu", "powerOffStandby", "cutBothLinks", "switchOver", "slowStandbyDisk"] as const).map(
     pairOf("slowPrimaryDisk"),
   ),
   ...(["killPrimaryQemu", "failPrimaryWrites", "switchOver"] as const).map(pairOf("slowStandbyDisk")),
   ...(["pullStandbyUplink", "killStandbyQemu", "failStandbyWrites"] as const).map(pairOf("pullPrimaryUplink")),
-  // What is copied meanwhile is interrupted.
+  // These interrupt the resync.
   ...(
     [
       "cutBothLinks",
@@ -61,7 +60,7 @@ export const survivedPairs: readonly FaultPair[] = [
   ).map(pairOf("askFullResync")),
   ...(["failStandbyReads", "hangStandbyDisk"] as const).map(pairOf("killStandbyEngine")),
   ...(["killStandbyEngine", "cutBothLinks", "killQuorum", "hangStandbyDisk"] as const).map(pairOf("switchOver")),
-  // At the level below, its guest is lost with its own host or QEMU alone.
+  // In HighAvailability mode, the VM reboots only if its own host or QEMU fails.
   ...(
     [
       ...["killStandbyQemu", "killStandbyEngine", "powerOffStandby", "failStandbyWrites", "switchOver"],

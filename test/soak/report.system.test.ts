@@ -1,4 +1,4 @@
-/** When a soak has passed, and what it says of each kind of fault. */
+/** Pass criteria of a soak, and its summary per kind of fault. */
 import { describe, expect, test } from "@jest/globals";
 import { summarizeLatencies } from "../lab/clients/figures.ts";
 import { type ConversationResult } from "../lab/clients/conversation.ts";
@@ -43,7 +43,7 @@ const served: WitnessResult = {
 const rest = { seed: 1, seconds: 9, missingOnDisk: [], traces: { accepted: true, lines: [] } } as const;
 
 describe("a soak", () => {
-  test("has passed when nobody has anything to complain of", () => {
+  test("passes when no check reports an error", () => {
     expect(summarizeSoak(good, [served], rest)).toMatchObject({ passed: true, faultsInjected: 1, violation: null });
   });
 
@@ -64,14 +64,14 @@ describe("the table", () => {
   const linesOf = (kills: readonly Kill[]): readonly string[] =>
     listLines(summarizeSoak({ ...good, kills }, [served], rest), [served]);
 
-  test("says how often each kind came, how it was survived, and the longest wait", () => {
+  test("shows each kind's count, outcome and longest wait", () => {
     const lines = linesOf([kill({}), kill({ survival: "unnoticed", atMs: 90_000 })]);
     expect(lines).toEqual([
       expect.stringMatching(/^killPrimaryQemu +2 x {2}unnoticed 1, taken over 1 +longest wait 1[.]2 s$/),
     ]);
   });
 
-  test("holds no wait against a fault that the next one brought about", () => {
+  test("does not attribute a wait to a fault if the next fault caused it", () => {
     const next = kill({ round: "switchOver", atMs: 10_060 });
     expect(linesOf([kill({ atMs: 8_000 }), next])).toEqual([
       expect.stringMatching(/^killPrimaryQemu .* longest wait below 300 ms$/),
@@ -79,20 +79,20 @@ describe("the table", () => {
     ]);
   });
 
-  test("holds no wait against a fault after which the guest was paused to be compared", () => {
+  test("does not attribute the pause for a comparison to the preceding fault", () => {
     expect(linesOf([kill({ atMs: 9_000, checkedAtMs: 10_090 })])).toEqual([
       expect.stringMatching(/^killPrimaryQemu .* longest wait below 300 ms$/),
     ]);
   });
 
-  test("tells deaths at steps of the protocol together", () => {
+  test("groups crashes at protocol steps", () => {
     const steps = ["at-primary-captured-engine", "at-standby-send-both"].map((round) => kill({ round }));
     expect(linesOf(steps)).toEqual([expect.stringMatching(/^2 steps of the protocol +2 x {2}taken over 2 /)]);
   });
 
-  test("counts no wait of clients that were to lose their guest", () => {
+  test("ignores client waits during an expected reboot", () => {
     expect(linesOf([kill({ round: "powerOffBoth", survival: "booted" })])).toEqual([
-      expect.stringMatching(/^powerOffBoth +1 x {2}booted 1 +its clients are others$/),
+      expect.stringMatching(/^powerOffBoth +1 x {2}booted 1 +clients restarted$/),
     ]);
   });
 });

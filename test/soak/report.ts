@@ -1,4 +1,4 @@
-/** What a soak came to: a table for people, and a file with everything. */
+/** Soak results: a summary table and a complete JSON report. */
 import { type TraceVerdict } from "../lab/cluster.ts";
 import { summarizeLatencies, type LatencyFigures } from "../lab/clients/figures.ts";
 import { findLongestWait, sumVerdicts, type Verdicts, type WitnessResult } from "../lab/load.ts";
@@ -13,7 +13,7 @@ export type SoakReport = {
   readonly faultsInjected: number;
   readonly seconds: number;
   readonly violation: Violation | null;
-  /** What clients were told and is not on a disk in the end. */
+  /** Acknowledged writes that are missing from the disks at the end. */
   readonly missingOnDisk: readonly string[];
   readonly traces: TraceVerdict;
   readonly clients: Verdicts;
@@ -32,7 +32,7 @@ export type KindSummary = {
   readonly survived: Readonly<Partial<Record<Survival, number>>>;
   readonly takeoverMs: LatencyFigures;
   readonly protectedAfterMs: LatencyFigures;
-  /** Of a client of the guest, for one reply; of a guest that booted nobody waits. */
+  /** Longest client wait for one reply, excluding rounds in which the VM rebooted. */
   readonly longestWaitMs: number;
 };
 
@@ -97,7 +97,7 @@ function summarizeKind(kind: string, own: readonly Kill[], run: Run): KindSummar
   };
 }
 
-/** A line for each kind of fault; deaths at a step of the protocol are told together. */
+/** Formats one line per kind of fault. Crashes at protocol steps share one line. */
 export function listLines(report: SoakReport, results: readonly WitnessResult[]): readonly string[] {
   const steps = report.each.filter(({ round }) => failPointNames.has(round));
   const kindsOfSteps = new Set(steps.map(({ round }) => round)).size;
@@ -109,7 +109,7 @@ export function listLines(report: SoakReport, results: readonly WitnessResult[])
   return shown.map(({ kind, count, survived, longestWaitMs }) => {
     const how = Object.entries(survived).map(([survival, times]) => `${survival} ${times}`);
     const wait = longestWaitMs < GAP_MS ? `below ${GAP_MS} ms` : `${(longestWaitMs / 1000).toFixed(1)} s`;
-    const waited = survived.booted === count ? "its clients are others" : `longest wait ${wait}`;
+    const waited = survived.booted === count ? "clients restarted" : `longest wait ${wait}`;
     return `${kind.padEnd(38)} ${String(count).padStart(4)} x  ${how.join(", ").padEnd(44)} ${waited}`;
   });
 }

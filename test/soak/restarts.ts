@@ -1,6 +1,6 @@
 /**
- * What ends a guest by the rules: its memory is lost, it boots again where its disks are newest, and everything that it was told
- * is written is there. Until then nobody runs it, and a person is told what to do.
+ * Faults that are expected to reboot a VM. It loses its memory, and boots on the host with the latest disks, with all
+ * acknowledged writes intact. Until then it runs nowhere, and the status reports what to do.
  */
 import { type Problem } from "../lab/cluster.ts";
 import { nodeName } from "../lab/lab-certificates.ts";
@@ -11,13 +11,13 @@ import { plainFaults, type PlainFaultName } from "./faults.ts";
 export type Restart = {
   readonly weight: number;
   readonly level: "FaultTolerant" | "HighAvailability";
-  /** Of which it consists, in order. */
+  /** The constituent faults, in order. */
   readonly faults: readonly FaultName[];
   readonly says: (primary: PairHost) => string;
   readonly strike: (situation: Situation) => Promise<Struck>;
-  /** Before it is healed. */
+  /** The problem that must be reported before the fault is healed. */
   readonly told?: { readonly by: (primary: PairHost) => PairHost; readonly problem: (primary: PairHost) => Problem };
-  /** Who runs it afterwards; left out where the quorum decides, and the guest may even go on. */
+  /** The host that runs the VM afterwards. Omitted if the quorum decides, in which case the VM may not reboot at all. */
   readonly returnsTo?: (primary: PairHost) => PairHost;
 };
 
@@ -36,13 +36,13 @@ export type RestartName =
 
 const COPY_MS = 60_000;
 const self = (primary: PairHost): PairHost => primary;
-/** Of the side that has a copy which is not whole. */
+/** The problem that the side with an incomplete copy reports. */
 const ownerIsAway = (owner: PairHost): Problem => ({ type: "InSync", reason: "Unprotected", names: [nodeName(owner)] });
 
 async function powerOffBoth({ cluster, disks }: Situation, isPeerFirst: boolean, primary: PairHost): Promise<Struck> {
   const peer = otherHost(primary);
   const atMs = Date.now();
-  // One goes a moment before the other, which is not to become the owner in that moment.
+  // One host fails slightly before the other, which must not become the owner in between.
   cluster.lab.cutLink("management", "q");
   await Promise.all([cluster.powerOff(primary), cluster.powerOff(peer)]);
   cluster.lab.restoreLink("management", "q");
@@ -56,7 +56,7 @@ async function powerOffBoth({ cluster, disks }: Situation, isPeerFirst: boolean,
   return { atMs, heal };
 }
 
-/** Something that takes the standby's being in sync, the moment to wait for, and then the end of the one that is left. */
+/** Takes the standby out of sync, waits for `state`, and then fails the primary. */
 async function strikeTwice(
   situation: Situation,
   state: "syncing" | "alone",
@@ -82,7 +82,7 @@ function leased(fault: PlainFaultName, returnsTo?: (primary: PairHost) => PairHo
     weight: 1,
     level: "HighAvailability",
     faults: [fault],
-    says: (primary) => `at the level HighAvailability: ${plainFaults[fault].says(primary)}`,
+    says: (primary) => `in HighAvailability mode: ${plainFaults[fault].says(primary)}`,
     strike: plainFaults[fault].strike,
     ...(returnsTo === undefined ? {} : { returnsTo }),
   };
@@ -110,7 +110,7 @@ export const restarts: Readonly<Record<RestartName, Restart>> = {
     weight: 1,
     level: "FaultTolerant",
     faults: ["killStandbyEngine", "powerOffPrimary"],
-    says: (primary) => `power off of ${label(primary)} while the standby is being copied to`,
+    says: (primary) => `power off of ${label(primary)} during a resync`,
     strike: (situation) => strikeTwice(situation, "syncing", ["killStandbyEngine", "powerOffPrimary"]),
     told: { by: otherHost, problem: ownerIsAway },
     returnsTo: self,
@@ -119,7 +119,8 @@ export const restarts: Readonly<Record<RestartName, Restart>> = {
     weight: 1,
     level: "FaultTolerant",
     faults: ["cutBothLinks", "powerOffPrimary"],
-    says: (primary) => `both replication links cut, then power off of ${label(primary)}, which had gone on alone`,
+    says: (primary) =>
+      `both replication links cut, then power off of ${label(primary)}, which had continued unprotected`,
     strike: (situation) => strikeTwice(situation, "alone", ["cutBothLinks", "powerOffPrimary"]),
     told: { by: otherHost, problem: ownerIsAway },
     returnsTo: self,
@@ -128,7 +129,7 @@ export const restarts: Readonly<Record<RestartName, Restart>> = {
     weight: 1,
     level: "FaultTolerant",
     faults: ["killStandbyQemu", "killPrimaryQemu"],
-    says: (primary) => `kill -9 of the guest's QEMU on ${label(primary)} while the standby is being copied to`,
+    says: (primary) => `kill -9 of the primary's QEMU on ${label(primary)} during a resync`,
     strike: (situation) => strikeTwice(situation, "syncing", ["killStandbyQemu", "killPrimaryQemu"]),
     returnsTo: self,
   },

@@ -1,14 +1,14 @@
 /**
- * Injects faults, again and again, and looks after each time whether anybody lost anything.
+ * Soak test: injects faults repeatedly, and checks for data loss after each.
  *
- * One round: everything is protected; something random happens at a random moment, or two things at once (and now and then
- * something more while the standby is being copied to); everything must be protected again in bounded time; the clients, which
- * never reconnect, have seen no fault; both disks of every guest are equal, and after each takeover and now and then its whole
- * memory; no process is left that nobody knows. Where the rules say that the guest stands still, it must, with words for a
- * person; where they say that its memory is lost, it must boot with everything that a client was told is written. The first
- * violation ends the run: what comes after it proves nothing.
+ * A round starts with all VMs protected, and injects one or two random faults at a random time, sometimes followed by
+ * another during the resync. Then all VMs must be protected again in bounded time; the clients, which never reconnect,
+ * must have seen no fault; the replicas' disks must match, as must their memory, which is compared after each takeover
+ * and periodically; and no orphan process may remain. A VM that is expected to pause must do so and report why. One
+ * that is expected to reboot must retain all acknowledged writes. The first violation ends the run, because later
+ * results would prove nothing.
  *
- * The seed fixes which faults happen and the planned moments; the machine's own timing it cannot fix.
+ * The seed determines the faults and their planned times, but not the host's timing.
  */
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -28,18 +28,18 @@ import { type FaultPair } from "./pairs.ts";
 import { findSurvival, type Survival } from "./survival.ts";
 
 export type Kill = {
-  /** Of the last fault of this round. */
+  /** Sequence number of the round's last fault. */
   readonly number: number;
   readonly round: FaultName;
-  /** What was injected, in order; at least one. */
+  /** The injected faults, in order; at least one. */
   readonly faults: readonly FaultName[];
   readonly guest: string;
-  readonly says: string;
+  readonly says: string; // Description of the round.
   readonly atMs: number;
   readonly survival: Survival;
   readonly takeover: Takeover | undefined;
   readonly protectedAfterMs: number;
-  /** From now on guests are paused to be compared. */
+  /** Start of the comparisons, which pause the VMs. */
   readonly checkedAtMs: number;
 };
 
@@ -51,7 +51,7 @@ export type SoakOptions = {
   readonly clients: SoakClients;
   readonly killsMax: number;
   readonly seed: number;
-  /** Only these; all when left out. */
+  /** Restricts the faults to these. The default is all. */
   readonly faults?: readonly FaultName[] | undefined;
   /** Exactly these rounds, in this order, instead of `killsMax` random faults. */
   readonly each?: readonly FaultName[] | undefined;
@@ -65,11 +65,11 @@ export type SoakOutcome = {
   readonly violation: Violation | undefined;
   readonly disksComparedCount: number;
   readonly memoriesComparedCount: number;
-  /** How long guests stood still for that. */
+  /** Duration of the pauses for memory comparisons. */
   readonly memoryComparisonMs: LatencyFigures;
 };
 
-/** What a round did, before it is known what came of it. */
+/** The faults of a round, before their outcome is known. */
 type Done = Pick<Kill, "faults" | "says" | "atMs"> & Partial<Pick<Kill, "survival">>;
 
 /** Longer than the detection of a silent peer, and than the report of any change takes. */
@@ -81,7 +81,7 @@ const orphanTimeoutMs = 5_000;
 const compareTimeoutMs = 10_000;
 const compareAttemptsMax = 5;
 const goOnTimeoutMs = 30_000;
-/** Where nobody took over, memories are compared after every so many rounds. */
+/** Rounds between memory comparisons when there is no takeover. */
 const COMPARE_MEMORY_EVERY = 4;
 
 export class Soak {
@@ -155,7 +155,7 @@ export class Soak {
     const primary = present(views.find(({ name }) => name === guest)?.primary, `a primary of ${guest}`);
     const done = await this.#play(round, { cluster, disks, guest, primary, random });
     this.#faultsCount += done.faults.length;
-    // What an agent says right after the fault is what was before it.
+    // An agent's status is stale right after a fault.
     await sleep(settleMs);
     await cluster.waitUntilProtected(protectTimeoutMs);
     const { atMs } = done;
@@ -206,7 +206,7 @@ export class Soak {
     return done;
   }
 
-  /** Nobody may go on, and a person is told, until one of the two is over. */
+  /** The VM must stay paused, with a reported problem, until one of the two faults is healed. */
   async #playStandstill({ pair }: Extract<Round, { readonly tag: "standstill" }>, situation: Situation): Promise<Done> {
     const { cluster, clients } = this.#options;
     const { guest, primary } = situation;
@@ -240,7 +240,7 @@ export class Soak {
       : { faults: [first, second], says, atMs: before.atMs, struck: [before, then] };
   }
 
-  /** The same for another guest, which is protected too. */
+  /** Returns the context of another protected VM. */
   async #findOther(situation: Situation): Promise<Situation> {
     const views = await this.#options.cluster.waitUntilProtected(protectTimeoutMs);
     const { name, primary } = present(
@@ -293,7 +293,7 @@ export class Soak {
     return restart.returnsTo === undefined ? done : { ...done, survival: "booted" };
   }
 
-  /** Of what the guest has to lose before anything may heal. */
+  /** Waits until the fault has taken effect, so that healing cannot prevent the reboot. */
   async #waitForItsEnd(
     { told, returnsTo, level }: Extract<Round, { readonly tag: "restart" }>["restart"],
     { guest, primary }: Situation,
@@ -313,7 +313,7 @@ export class Soak {
     }
   }
 
-  /** How often a guest has come to its services on a host. */
+  /** Counts a VM's completed boots on a host. */
   #countBoots(guest: string, host: PairHost): number {
     const { specs } = present(
       this.#options.cluster.guests.find(({ name }) => name === guest),
@@ -331,7 +331,7 @@ export class Soak {
     );
   }
 
-  /** Once the guest runs on one side and the other is being copied to, something that this must survive. */
+  /** Injects a survivable fault once the resync has started. */
   async #strikeDuringCopy(guest: string): Promise<readonly FaultName[]> {
     const { cluster, disks, faults } = this.#options;
     const seen: GuestView[] = await cluster.waitFor(
@@ -364,7 +364,7 @@ export class Soak {
     return struck === undefined ? [] : [name];
   }
 
-  /** What must hold whenever everything is protected: at first, and after each round. */
+  /** Checks the invariants of protected VMs, at the start and after each round. */
   async #check(kill?: Kill): Promise<Violation | undefined> {
     const { clients } = this.#options;
     if (clients.faultsCount > 0) {
@@ -381,7 +381,7 @@ export class Soak {
     if (unequal !== undefined) {
       return this.#violate(unequal);
     }
-    return orphans.length > 0 ? this.#violate(`processes that belong to nobody: ${orphans.join("; ")}`) : undefined;
+    return orphans.length > 0 ? this.#violate(`orphan processes: ${orphans.join("; ")}`) : undefined;
   }
 
   async #compareMemories(): Promise<string | undefined> {
@@ -410,7 +410,10 @@ export class Soak {
     return undefined;
   }
 
-  /** A busy machine can cost the pair its protection during a comparison, and disks differ by right until it is back. */
+  /**
+   * On a busy host a pair can lose its protection during a comparison, and its disks legitimately differ until the
+   * resync ends.
+   */
   async #compareDisk(guest: string, pathA: string, pathB: string): Promise<readonly number[]> {
     const { cluster } = this.#options;
     for (let attempt = 1; ; attempt += 1) {
@@ -424,7 +427,7 @@ export class Soak {
     }
   }
 
-  /** A process that is just being ended or replaced is no orphan: what is still there a little later is. */
+  /** A process may be exiting or being replaced, so it counts as an orphan only if it persists. */
   async #findOrphans(): Promise<string[]> {
     const { cluster, disks } = this.#options;
     const deadlineMs = Date.now() + orphanTimeoutMs;
@@ -451,7 +454,7 @@ export class Soak {
   }
 }
 
-/** Undefined when whom it was meant for is gone already. */
+/** Returns undefined if the fault's target is already gone. */
 async function strikeIfThere(strike: () => Promise<Struck>): Promise<Struck | undefined> {
   try {
     return await strike();
@@ -463,14 +466,14 @@ async function strikeIfThere(strike: () => Promise<Struck>): Promise<Struck | un
   }
 }
 
-/** A host that runs another guest, one without a standby at the moment, is spared: by the rules that guest would be down. */
+/** False if the fault would power off the host of another VM that has no standby, which could not survive that. */
 function isSpared(seen: readonly GuestView[], view: GuestView, darkened: PairHost | undefined): boolean {
   return (
     darkened === undefined || !seen.some((other) => other !== view && other.primary === darkened && !other.isProtected)
   );
 }
 
-/** When the last guest became protected after a fault; the time of the fault when it did not take anybody's protection. */
+/** Time at which the last VM was protected again, or the time of the fault if none lost its protection. */
 function findProtectedAgain(cluster: Cluster, sinceMs: number): number {
   cluster.readTransitions();
   const times = pairHosts.flatMap((host) =>

@@ -1,12 +1,12 @@
-/** What a pair did about a fault, by the changes of state that its engines logged. */
+/** Outcome of a fault, derived from the state transitions that the engines logged. */
 import { type Cluster } from "../lab/cluster.ts";
 
 /**
  * - `unnoticed`: it stayed protected
- * - `went on alone`: where it was, until the standby was in sync again
- * - `handed over`, `taken over`: by the other side
- * - `standstill`: nobody went on until one of two faults was over
- * - `booted`: it lost its memory, by the rules
+ * - `went on alone`: it continued on the same host until the standby was in sync again
+ * - `handed over`, `taken over`: a switchover or a failover
+ * - `standstill`: it was paused until one of two faults was healed
+ * - `booted`: it rebooted, as expected
  */
 export type Survival = "unnoticed" | "went on alone" | "handed over" | "taken over" | "standstill" | "booted";
 export const survivals: readonly Survival[] = [

@@ -3,7 +3,7 @@
  *
  *   node test/soak/points/main.ts [--points N] [--guests N] [--seed N] [--directory DIRECTORY]
  *
- * DIRECTORY, which is made anew, gets everything: disks, the vault's store and all logs. Exit status 1 after a violation.
+ * DIRECTORY, which is recreated, gets everything: disks, the vault's store and all logs. Exit status 1 after a violation.
  */
 import { mkdirSync, rmSync } from "node:fs";
 import { resolve } from "node:path";
@@ -43,8 +43,8 @@ faults.forEach(([name, count]) => {
 const isGood = outcome.violations.length === 0 && outcome.comparedCount >= pointsMin;
 const faultsCount = faults.reduce((sum, [, count]) => sum + count, 0);
 say(
-  `${isGood ? "passed" : "FAILED"}: ${outcome.comparedCount} points compared with what the disks held, ` +
-    `${outcome.comparedAgainCount} times one once more, ${faultsCount} faults, ${outcome.violations.length} violations`,
+  `${isGood ? "passed" : "FAILED"}: ${outcome.comparedCount} points compared with the disks, ` +
+    `${outcome.comparedAgainCount} repeated comparisons, ${faultsCount} faults, ${outcome.violations.length} violations`,
 );
 if (!isGood) {
   say(`again: make points POINTS=${pointsMin} SEED=${seed}`);

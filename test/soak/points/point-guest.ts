@@ -1,6 +1,6 @@
 /**
- * One guest of the long run: a pair that works and suffers, its couriers, and the line to the vault. Whatever the couriers say that
- * the vault has kept is remembered, and every point is compared with what the disks held at its instant.
+ * One VM of the recovery point soak: a pair under load and faults, its couriers, and the WAN link. Records the points
+ * that the couriers report as committed, and compares each with the disk contents at its timestamp.
  */
 import { createHash, randomBytes } from "node:crypto";
 import { join } from "node:path";
@@ -22,9 +22,9 @@ export type PointGuestOptions = {
   readonly vault: VaultProcess;
   readonly seed: number;
   readonly diskBytes: readonly number[] | undefined;
-  /** How many points the vault keeps at least. */
+  /** Minimum number of points that the vault retains. */
   readonly keptMin: number;
-  /** Something that must not happen. */
+  /** Called when an invariant is violated. */
   readonly onViolation: (what: string) => void;
   readonly onFault: (name: string) => void;
 };
@@ -32,12 +32,14 @@ export type PointGuestOptions = {
 type Fault = readonly [string, () => Promise<unknown>];
 type Seat = { courier: CourierChild | undefined; stopping: NodeJS.Timeout | undefined };
 
-/** A side that has lost the duty keeps its courier for a while, as its agent does. */
+/** A side that is no longer the sender stops its courier after this delay, as an agent does. */
 const STOP_AFTER_MS = 2_000;
 const RESTART_AFTER_MS = 50;
-/** Of steps, each a few milliseconds. */
+/** Probability per step. A step takes a few milliseconds. */
 const JOIN_CHANCE = 0.05;
-/** One fault may follow upon another, or after so many new points: a slow machine has no more faults for a point than a quick one. */
+/**
+ * Maximum number of points between faults. Counting points instead of time gives slow and fast hosts the same fault rate.
+ */
 const POINTS_BETWEEN_MAX = 3;
 const FAULT_DELAY_MS_MAX = 1_500;
 /** Short, so that the scheduled comparison meets the faults. */
@@ -64,7 +66,7 @@ export class PointGuest {
   readonly #pair: PlayedPair;
   readonly #seats: ReadonlyMap<PlayedSide, Seat>;
   readonly #order: RecoveryOrder;
-  /** By number, the instant that a point shows: as a courier was told by the vault. */
+  /** Timestamps by point number, as the vault confirmed them to a courier. */
   readonly #reported = new Map<number, string>();
   readonly #hashes = new Map<number, string>();
   #nextFault = { afterPoints: 1, notBeforeMs: 0 };
@@ -94,7 +96,7 @@ export class PointGuest {
       this.#followDuty(side);
     }
     this.#working = this.#work().catch((error: unknown) => {
-      options.onViolation(`the pair of ${this.name} cannot go on: ${String(error)}`);
+      options.onViolation(`the pair of ${this.name} failed: ${String(error)}`);
     });
   }
 
@@ -126,7 +128,7 @@ export class PointGuest {
     return new PointGuest(options, { random, line, pair, order });
   }
 
-  // What happens to it.
+  // Workload and faults.
 
   async #work(): Promise<void> {
     const random = this.#random;
@@ -165,10 +167,10 @@ export class PointGuest {
 
   readonly #faults: readonly Fault[] = [
     ["the courier is killed", () => this.#killCourier()],
-    ["the line breaks", () => this.#breakLine("now")],
-    ["the line breaks in what it carries", () => this.#breakLine("toVault")],
-    ["the line breaks in the vault's answer", () => this.#breakLine("toCourier")],
-    ["the line falls silent", () => this.#silence()],
+    ["the WAN link disconnects", () => this.#breakLine("now")],
+    ["the WAN link disconnects during a transfer", () => this.#breakLine("toVault")],
+    ["the WAN link disconnects during the vault's response", () => this.#breakLine("toCourier")],
+    ["the WAN link drops all traffic", () => this.#silence()],
     ["the standby's engine is killed", () => this.#pair.loseStandby()],
     ["the pair's link is lost", () => this.#pair.loseLink()],
     ["the primary's host is lost", () => this.#pair.takeOver()],
@@ -273,7 +275,7 @@ export class PointGuest {
     this.#line.setSilent(false);
   }
 
-  // Its couriers.
+  // Couriers.
 
   #followDuty(side: PlayedSide): void {
     const seat = present(this.#seats.get(side), "a side of the pair");
@@ -306,7 +308,7 @@ export class PointGuest {
       }
     };
     courier.onDied = (how): void => {
-      onViolation(`a courier of ${this.name} ended by itself with ${how}; its log is ${logPath}`);
+      onViolation(`a courier of ${this.name} exited unexpectedly with ${how}; its log is ${logPath}`);
     };
     courier.onEnded = (): void => {
       seat.courier = undefined;
@@ -321,20 +323,20 @@ export class PointGuest {
     return courier;
   }
 
-  // Its points.
+  // Recovery points.
 
-  /** That the vault has kept, as a courier was told. */
+  /** Number of points that couriers have reported as committed. */
   get keptCount(): number {
     return this.#reported.size;
   }
 
-  /** Compares those that are new; with `isAll` each one that the vault has. */
+  /** Verifies new points, or with `isAll` every point in the vault. */
   async compare(reader: VaultReader, isAll: boolean): Promise<void> {
     const reported = new Map(this.#reported);
     const [kept] = await reader.listGuests(this.name);
     if (kept === undefined) {
       if (reported.size > 0) {
-        this.#options.onViolation(`the vault has forgotten ${this.name}`);
+        this.#options.onViolation(`the vault no longer lists ${this.name}`);
       }
       return;
     }
@@ -342,7 +344,9 @@ export class PointGuest {
     for (const [number, at] of reported) {
       const isListed = kept.points.some((point) => point.number === number && point.at === at);
       if (!isListed && numbers.filter((other) => other > number).length < this.#options.keptMin) {
-        this.#options.onViolation(`point ${number} of ${this.name} (${at}) was kept, and the vault lacks it`);
+        this.#options.onViolation(
+          `point ${number} of ${this.name} (${at}) was committed, but is missing from the vault`,
+        );
       }
     }
     for (const { number, at } of kept.points.toReversed()) {
@@ -359,7 +363,7 @@ export class PointGuest {
     if (known !== undefined) {
       this.comparedAgainCount += 1;
       if (known !== hash) {
-        this.#options.onViolation(`point ${number} of ${this.name} is not what it was`);
+        this.#options.onViolation(`point ${number} of ${this.name} has changed`);
       }
       return;
     }
@@ -368,7 +372,7 @@ export class PointGuest {
     this.newestAtMs = Date.now();
     if (!this.#pair.sides.some((side) => side.isHeldAt(atMs, contents))) {
       const when = new Date(atMs).toISOString();
-      this.#options.onViolation(`point ${number} of ${this.name} is not what any side's disks held at ${when}`);
+      this.#options.onViolation(`point ${number} of ${this.name} matches neither replica's disks at ${when}`);
     }
   }
 
@@ -380,7 +384,7 @@ export class PointGuest {
     await this.stop();
   }
 
-  /** The guest and its couriers end, so no more points come. */
+  /** Stops the VM and its couriers, so that no more points are created. */
   async stop(): Promise<void> {
     this.#isOver = true;
     await this.#working;

@@ -1,9 +1,9 @@
 /**
- * A long run of recovery points, whose guests are played: the real recording of writes, in engines that are processes of their own,
- * the real couriers and a real vault. Each of them, and the lines between them, dies again and again at whatever it is doing. Every
- * point that the vault has kept is compared with what the disks held at its instant, and again after each end of the vault.
+ * Recovery point soak with fake VMs and real write logs (in separate engine processes), couriers and vault. These
+ * processes and their connections are killed repeatedly at random times. Every committed point is compared with the
+ * disk contents at its timestamp, and again after each vault crash.
  *
- * The first violation ends the run. The seed fixes what happens, not the machine's own timing.
+ * The first violation ends the run. The seed determines the events, but not the host's timing.
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -35,9 +35,9 @@ const RETENTION = { recent: "10h", recentMax: RECENT_MAX, hourly: "1h", daily: "
 const LOOK_MS = 300;
 const LAST_TRIES_MAX = 10;
 const SAY_MS = 10_000;
-/** Of each guest, from one end of the vault to the next. */
+/** Maximum number of points per VM between two vault crashes. */
 const POINTS_BETWEEN_MAX = 6;
-/** Other programs may have the machine. */
+/** Generous, because other processes may load the host. */
 const POINT_MS_MAX = 240_000;
 /** For one guest: a copy of these disks takes several reads, so logs are sent during it. */
 const LARGE_DISK_BYTES = [3 * 1024 * 1024, 320 * 1024];
@@ -57,7 +57,7 @@ export class PointSoak {
     this.#random = new Random(options.seed);
     this.#vault = vault;
     vault.onEnded = (how): void => {
-      this.#violate(`the vault ended by itself with ${how}`);
+      this.#violate(`the vault exited unexpectedly with ${how}`);
     };
   }
 
@@ -126,7 +126,7 @@ export class PointSoak {
           vault: this.#vault,
           seed: seed + 1 + index,
           diskBytes: index === 0 ? LARGE_DISK_BYTES : undefined,
-          keptMin: RECENT_MAX - 3, // Those of an hour and of a day are among them.
+          keptMin: RECENT_MAX - 3, // The hourly and daily points count towards the limit.
           onViolation: (what) => {
             this.#violate(what);
           },
@@ -159,7 +159,7 @@ export class PointSoak {
     }
   }
 
-  /** Returns why it was not possible, as while the vault is away. */
+  /** Returns the error if the comparison could not run, for example while the vault is down. */
   async #compare(isAll = false): Promise<Error | undefined> {
     const isAllNow = isAll || this.#hasVaultDied;
     this.#hasVaultDied = false;
@@ -185,7 +185,7 @@ export class PointSoak {
     return problem;
   }
 
-  /** Nothing happens any more: everybody gets new points, and all that the vault has is looked at once more. */
+  /** Stops the faults, waits for new points of every VM, and verifies all points once more. */
   async #end(): Promise<void> {
     const running = new Set(this.#guests);
     for (const guest of this.#guests) {

@@ -1,6 +1,6 @@
 /**
  * Recovery points beside the faults of `make soak`. All guests send points to a vault on the quorum's host, so the pair's faults hit
- * their senders, and the quorum's faults hit the vault and the line to it. In addition the vault or a courier is killed now and then.
+ * their senders, and the quorum's faults hit the vault and its link. In addition the vault or a courier is killed now and then.
  *
  * Each point builds on the one before it, so at the end the newest one is compared with the guest's disks.
  */
@@ -13,7 +13,7 @@ import { type FarVault, orderPoints, startFarVault, waitForNewPoints } from "../
 import { pairHosts } from "../../lab/placement.ts";
 
 const objectiveSeconds = 10;
-/** In each second. */
+/** Probability per second. */
 const KILL_CHANCE = 0.03;
 const patienceMs = 300_000;
 
@@ -45,7 +45,7 @@ export class SoakVault {
     return new SoakVault(cluster, vault, seed, say);
   }
 
-  /** To be called when the guests write no more. Returns what is wrong. */
+  /** Call after the VMs have stopped writing. Returns the mismatches. */
   async finish(): Promise<readonly string[]> {
     clearInterval(this.#timer);
     this.#vault.process.start();
