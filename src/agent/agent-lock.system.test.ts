@@ -1,4 +1,4 @@
-/** Real agents without guests: who has the turn, and how long a start may take. */
+/** Tests of the agent lock and the startup timeout, with real agents and no guests. */
 import { type ChildProcess } from "node:child_process";
 import { existsSync, realpathSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
@@ -28,7 +28,7 @@ test("a second agent is refused also if it knows the directory by another name",
   expect(host.output).toMatch(/^twinrun agent: .*--successor/m);
 });
 
-/** Nothing else happens in this process until the other one is gone, however slow the machine is. */
+/** Blocks until the child has exited, however slow the host is. */
 function stopAtOnce(child: ChildProcess): void {
   const pid = present(child.pid, "a process");
   child.kill("SIGTERM");
@@ -38,7 +38,7 @@ function stopAtOnce(child: ChildProcess): void {
   }
 }
 
-test("a successor that is stopped a moment after its agent is none", async () => {
+test("a successor that is stopped just after its agent does not count as a successor", async () => {
   const program = {
     path: findFixture("replication/fake-engine.ts"),
     cacheDirectory: join(host.directory, "cache"),
@@ -59,7 +59,7 @@ test("a successor that is stopped a moment after its agent is none", async () =>
   }
 });
 
-describe("the time limit of an agent whose start is watched", () => {
+describe("the agent's startup timeout", () => {
   const linkOf = (): string => join(host.directory, "started");
 
   beforeEach(() => {
@@ -85,7 +85,7 @@ describe("the time limit of an agent whose start is watched", () => {
     return successor;
   }
 
-  test("ends a start that hangs, but not the wait for the turn", async () => {
+  test("aborts a start that hangs, but not the wait for the lock", async () => {
     const missing = join(host.directory, "missing");
     const successor = await succeed(
       ...["--assignments", "kubernetes", "--namespace", "twinrun", "--kubeconfig", missing],
@@ -96,7 +96,7 @@ describe("the time limit of an agent whose start is watched", () => {
     await until("it says why", () => host.output.includes('"limitMs":') || undefined);
   });
 
-  test("does not end an agent that has started", async () => {
+  test("does not stop an agent that has started", async () => {
     const successor = await succeed();
     await until("it has started", () => existsSync(linkOf()) || undefined);
     expect(await leap(successor)).toBeUndefined();

@@ -1,11 +1,11 @@
 /**
- * Whose turn it is to be the agent of a run directory. Two agents at a time would each start an engine for every guest.
+ * Agent lock: one agent per run directory. Two agents would each start an engine for every guest.
  *
- * The lock is an abstract unix socket named after the run directory: the kernel gives it to one process and takes it back when that
- * dies, however it dies.
+ * The lock is an abstract Unix socket named after the run directory, so the kernel releases it however its holder dies.
  *
- * A successor waits for the lock with its code loaded and a spare engine for each guest, so that no guest is unprotected while
- * programs start. It listens on RUN/.successor.sock meanwhile, where the agent before it looks when it is told to stop.
+ * A successor waits for the lock with its code loaded and a spare engine for each guest, so that no guest is
+ * unprotected while processes start. Meanwhile it listens on RUN/.successor.sock, which the current agent probes when
+ * it stops.
  */
 import { once } from "node:events";
 import { rmSync } from "node:fs";
@@ -23,16 +23,16 @@ export type AgentLockOptions = {
   /** Its real path: under another name the directory would have another lock. */
   readonly runDirectory: string;
   readonly program: EngineProgram;
-  /** Whether to wait for the end of an agent that runs, instead of failing. */
+  /** Wait for a running agent to exit instead of failing. */
   readonly isSuccessor: boolean;
   readonly log: Log;
 };
 
 export type AgentLock = {
-  /** With the directory that holds its compiled code. */
+  /** The engine program, with its compile cache directory. */
   readonly program: EngineProgram;
   readonly spares: SpareEngines;
-  /** Whether another agent is prepared to go on as soon as this turn ends. */
+  /** Checks whether another agent is waiting to take over when the lock is released. */
   hasSuccessor(): Promise<boolean>;
   end(): void;
 };
@@ -43,11 +43,11 @@ const TRY_LOCK_MS = 40;
 /** When the node shuts down, an agent and its successor are stopped within this time of each other. */
 const STOPPED_TOGETHER_MS = 500;
 
-/** Resolves when no other agent uses the run directory. Rejects with `AlreadyRunning` if one does and this is no successor. */
+/** Resolves when no other agent uses the run directory. Rejects with `AlreadyRunning` if one does and this is not a successor. */
 export async function takeTurn({ runDirectory, program, isSuccessor, log }: AgentLockOptions): Promise<AgentLock> {
   const free = await tryLock(runDirectory);
   if (free === undefined && !isSuccessor) {
-    const remedy = "stop it, or give this one another runDirectory; with --successor this one waits for its end";
+    const remedy = "stop it, use another runDirectory, or pass --successor to wait for it to exit";
     const says = `another agent runs with the directory ${runDirectory}: ${remedy}`;
     throw new AgentTurnFailure({ code: "AlreadyRunning", runDirectory }, says);
   }
@@ -68,14 +68,14 @@ async function awaitLock(runDirectory: string, spares: SpareEngines, log: Log): 
   const path = successorPathOf(runDirectory);
   rmSync(path, { force: true });
   const sign = await listenOn(path);
-  log.info({}, "another agent runs here; this one goes on when that has ended");
+  log.info({}, "another agent is running; waiting for it to exit");
   spares.beginFollowing();
   for (;;) {
     const lock = await tryLock(runDirectory);
     if (lock !== undefined) {
       sign.close();
       spares.endFollowing();
-      log.info({}, "the agent before this one has ended");
+      log.info({}, "the previous agent has exited");
       return lock;
     }
     await sleep(TRY_LOCK_MS);
@@ -94,7 +94,7 @@ function tryLock(runDirectory: string): Promise<Server | undefined> {
   });
 }
 
-/** The socket says nothing and reads nothing: that it takes connections is all that it tells. */
+/** The socket carries no data. Accepting connections is the only signal. */
 async function listenOn(path: string): Promise<Server> {
   const server = createServer((socket) => socket.destroy());
   await once(server.listen({ path }), "listening");

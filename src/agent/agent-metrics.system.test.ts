@@ -36,7 +36,7 @@ function scrape(
   );
 }
 
-test("every figure of a report can be scraped, in base units", () => {
+test("every metric of a report can be scraped, in base units", () => {
   const metrics = new AgentMetrics("host-a");
   metrics.assignmentsRead(true);
   metrics.reported("web", buildReport());
@@ -71,7 +71,7 @@ test("every figure of a report can be scraped, in base units", () => {
   expect(valueOf(families, "twinrun_process_resident_memory_bytes", { process: "agent" })).toBeGreaterThan(1e7);
 });
 
-test("counters go on over a restart of the engine, gauges do not outlive it", () => {
+test("counters continue across an engine restart, gauges are removed", () => {
   const metrics = new AgentMetrics("host-a");
   const checkpoint = buildReport().checkpoint;
   metrics.reported("web", buildReport({ takeoversCount: 1, checkpoint: { ...checkpoint, count: 100 } }));
@@ -87,7 +87,7 @@ test("counters go on over a restart of the engine, gauges do not outlive it", ()
   expect(valueOf(families, "twinrun_engine_ends_total", { guest: "web", reason: "crashed" })).toBe(1);
 });
 
-test("a state that passed and a guest that left leave no series", () => {
+test("a past state and a removed guest leave no series", () => {
   const metrics = new AgentMetrics("host-a");
   metrics.reported("web", buildReport({ state: "syncing", lagMs: 5 }));
   metrics.reported("web", buildReport({ state: "protected", lagMs: null }));
@@ -124,7 +124,7 @@ test("faults are counted, and a component that has failed shows whether it works
   expect([countOf(back), stateOf(back, "OutOfService"), stateOf(back, "InService")]).toEqual([2, 0, 1]);
 });
 
-test("a recovery point's age, what the vault lacks and why; the bytes of one courier are added to those of the one before", () => {
+test("exports the recovery point's age, the backlog and its cause; sent bytes accumulate across couriers", () => {
   const metrics = new AgentMetrics("host-a");
   const report: CourierReport = {
     state: "current",

@@ -1,10 +1,10 @@
 /**
- * The figures of one node for Prometheus. Names are `twinrun_*`, units seconds and bytes, every guest's series carry
- * `guest`.
+ * Prometheus metrics of one node. Names are `twinrun_*`, units are seconds and bytes, and per-guest series have the
+ * label `guest`.
  *
- * Counters go on over the restarts of an engine: an engine counts from its own start, so what it reports is added to what
- * its predecessors reported. They start anew with the agent, as Prometheus expects. Gauges of an engine that ended are
- * removed: no figure is better than an old one.
+ * Counters continue across engine restarts: each engine counts from zero, so its values are added to those of its
+ * predecessors. They reset with the agent, as Prometheus expects. Gauges of an exited engine are removed rather than
+ * left stale.
  */
 import { type FaultEffect, type FaultRecord } from "../cluster/core/faults/fault-log.ts";
 import {
@@ -48,7 +48,7 @@ export class AgentMetrics implements Pick<GuestListener, "reported" | "changed" 
   readonly #faults: FaultMetrics;
   readonly #couriers: CourierMetrics;
   readonly #node: NodeGauges;
-  /** Reports since the last scrape: most are replaced by the next before anybody looks. */
+  /** Reports since the last scrape. They are applied lazily, because most are replaced before the next one. */
   readonly #unwritten = new Map<string, EngineReport>();
 
   constructor(node: string) {
@@ -90,7 +90,7 @@ export class AgentMetrics implements Pick<GuestListener, "reported" | "changed" 
     this.#node.assignmentsGood.set(areGood ? 1 : 0);
   }
 
-  /** The text of a scrape. What costs a system call is read now, not before. */
+  /** Formats the scrape response. Values that cost a system call are read only here. */
   write({ guests, recoveries, links, uplinks, watchdogs = [] }: NodeView): string {
     for (const [guest, report] of this.#unwritten) {
       this.#gauges.set(guest, report);
@@ -108,7 +108,7 @@ export class AgentMetrics implements Pick<GuestListener, "reported" | "changed" 
   }
 }
 
-/** Facts about the node: the agent itself, the engines as processes, the links to other agents. */
+/** Node-level gauges: the agent, the engine processes and the links to other agents. */
 class NodeGauges {
   readonly info: Gauge;
   readonly assignmentsGood: Gauge;
@@ -124,32 +124,32 @@ class NodeGauges {
     this.info = registry.gauge({ name: "twinrun_agent_info", help: "1, with the agent's node.", labelNames: ["node"] });
     this.assignmentsGood = registry.gauge({
       name: "twinrun_assignments_good",
-      help: "1 when the newest assignments are in use, 0 while an earlier version has to serve.",
+      help: "1 when the latest assignments are in use, 0 while the last valid version is used instead.",
     });
     this.watchdogReached = registry.gauge({
       name: "twinrun_watchdog_reached",
-      help: "1 while the watchdog takes what this process tells it, else 0.",
+      help: "1 while the watchdog accepts this process's reports, else 0.",
       labelNames: ["watchdog"],
     });
     this.#engineUp = registry.gauge({
       name: "twinrun_engine_up",
-      help: "1 while an engine process of the guest runs on this node.",
+      help: "1 while an engine process of the VM runs on this node.",
       labelNames: ["guest"],
     });
     const labelNames = ["process", "guest"];
     this.#resident = registry.gauge({
       name: "twinrun_process_resident_memory_bytes",
-      help: "Resident memory of the agent, and of each engine and courier.",
+      help: "Resident memory of the agent, and of each engine and DR sender.",
       labelNames,
     });
     this.#cpu = registry.gauge({
       name: "twinrun_process_cpu_seconds",
-      help: "CPU time used by the agent, and by each engine and courier, since that process started.",
+      help: "CPU time used by the agent, and by each engine and DR sender, since that process started.",
       labelNames,
     });
     this.#uplinkUp = registry.gauge({
       name: "twinrun_node_uplink_up",
-      help: "1 while the node's own way to the guests' clients works.",
+      help: "1 while the node's uplink to the VMs' clients is up.",
       labelNames: ["uplink"],
     });
     const linkLabels = ["peer", "link"];
@@ -207,7 +207,7 @@ class NodeGauges {
   }
 }
 
-/** What is true of a guest now; every series goes away with its engine. */
+/** Per-guest gauges. Every series is removed when its engine exits. */
 class GuestGauges {
   readonly #registry = new Map<string, Gauge>();
   readonly #phases;
@@ -218,48 +218,49 @@ class GuestGauges {
     const gauge = (name: string, help: string, ...labelNames: string[]): void => {
       this.#registry.set(name, registry.gauge({ name, help, labelNames: ["guest", ...labelNames] }));
     };
-    gauge("twinrun_guest_role", "1 for the role this node has for the guest, 0 for the others.", "role");
+    gauge("twinrun_guest_role", "1 for the role this node has for the VM, 0 for the others.", "role");
     gauge("twinrun_guest_state", "1, with the state the engine is in.", "state");
-    gauge("twinrun_guest_term", "Term of the quorum record as this side knows it.");
-    gauge("twinrun_guest_epoch", "Newest epoch: taken on the primary, received whole on the standby.");
-    gauge("twinrun_guest_output_mode", "1 for what becomes of packets the guest sends, 0 for the others.", "mode");
+    gauge("twinrun_guest_term", "Term of the quorum record as this replica knows it.");
+    gauge("twinrun_guest_epoch", "Latest epoch: captured on the primary, fully received on the standby.");
+    gauge(
+      "twinrun_guest_output_mode",
+      "1 for the current mode of the VM's outgoing packets, 0 for the others.",
+      "mode",
+    );
     gauge("twinrun_guest_held_packets", "Packets waiting for an acknowledgement.");
     gauge("twinrun_guest_condition", "1 for the status a condition has, 0 for the others.", "type", "status");
     gauge("twinrun_guest_tracker", "1, with the method that finds dirty pages.", "method");
-    gauge("twinrun_sync_ratio", "Share of the guest that the standby holds, 0 to 1.");
-    gauge("twinrun_disk_sync_ratio", "Share of the disk that the standby holds, 0 to 1.", "disk");
-    gauge("twinrun_disk_dirty_bytes", "Bytes of the disk that the standby does not hold yet.", "disk");
+    gauge("twinrun_sync_ratio", "Fraction of the VM that is copied to the standby, 0 to 1.");
+    gauge("twinrun_disk_sync_ratio", "Fraction of the disk that is copied to the standby, 0 to 1.", "disk");
+    gauge("twinrun_disk_dirty_bytes", "Bytes of the disk that are not yet copied to the standby.", "disk");
     gauge("twinrun_replication_lag_seconds", "Age of the newest state the standby acknowledged.");
-    gauge("twinrun_checkpoints_per_second", "Checkpoints per second of late.");
-    gauge(
-      "twinrun_link_share_bytes_per_second",
-      "What the engine may put on the links; absent while there is no limit.",
-    );
-    gauge(
-      "twinrun_link_share_used_up",
-      "1 while the guest is slowed down, for it changes more than its share carries.",
-    );
+    gauge("twinrun_checkpoints_per_second", "Recent checkpoints per second.");
+    gauge("twinrun_link_share_bytes_per_second", "The VM's share of link bandwidth; absent while there is no limit.");
+    gauge("twinrun_link_share_used_up", "1 while the VM is throttled because its changes exceed its bandwidth share.");
     gauge(
       "twinrun_guest_slowdown_ratio",
-      "Share of its time for which the guest is slowed down, so that its standby can follow, 0 to 1.",
+      "Fraction of time for which the VM is throttled so that its standby can keep up, 0 to 1.",
     );
     gauge(
       "twinrun_verification_ratio",
-      "Progress of the comparison of the standby with the guest, 0 to 1, while one runs.",
+      "Progress of the comparison of the standby with the primary, 0 to 1, while one runs.",
     );
     gauge("twinrun_verification_timestamp_seconds", "When the last comparison of the standby ended, in Unix time.");
     gauge("twinrun_verification_compared_bytes", "Memory and disks that the last comparison of the standby covered.");
-    gauge("twinrun_verification_differing_bytes", "What of it was not what the guest had; it was copied again.");
+    gauge(
+      "twinrun_verification_differing_bytes",
+      "Bytes that differed from the primary in the last comparison and were copied again.",
+    );
     gauge("twinrun_link_up", "1 while the link to the peer's engine carries heartbeats.", "link");
     gauge("twinrun_link_rtt_seconds", "Round trip over the link to the peer's engine.", "link");
     this.#phases = registry.summary({
       name: "twinrun_checkpoint_phase_seconds",
-      help: "Time spent in each part of a checkpoint; the guest stands still in all of phase=pause, and in phase=hold without one.",
+      help: "Duration of each checkpoint phase. The VM is paused throughout phase=pause, and in phase=hold without a checkpoint.",
       labelNames: ["guest", "phase"],
     });
     this.#latency = registry.summary({
       name: "twinrun_added_latency_seconds",
-      help: "Time for which protection held a packet back.",
+      help: "Time for which an outgoing packet was buffered.",
       labelNames: ["guest"],
     });
     this.#dirtyPages = registry.summary({
@@ -365,14 +366,14 @@ class GuestCounters {
   readonly #checkpoints;
   readonly #sentBytes;
   readonly #ends;
-  /** What the living engine reported last, by guest and counter. */
+  /** The running engine's last reported values, by guest and counter. */
   readonly #last = new Map<string, Map<string, number>>();
 
   constructor(registry: MetricsRegistry) {
     const labelNames = ["guest"];
     this.#takeovers = registry.counter({
       name: "twinrun_takeovers_total",
-      help: "Takeovers of the guest by this node.",
+      help: "Failovers and switchovers of the VM to this node.",
       labelNames,
     });
     this.#checkpoints = registry.counter({
@@ -382,12 +383,12 @@ class GuestCounters {
     });
     this.#sentBytes = registry.counter({
       name: "twinrun_sent_bytes_total",
-      help: "Bytes sent to the standby, by what they were.",
+      help: "Bytes sent to the standby, by kind.",
       labelNames: ["guest", "kind"],
     });
     this.#ends = registry.counter({
       name: "twinrun_engine_ends_total",
-      help: "Ends of engine processes, by reason; all but stopped and ended are followed by a restart.",
+      help: "Engine process exits, by reason; all but stopped and ended are followed by a restart.",
       labelNames: ["guest", "reason"],
     });
     this.transitions = registry.counter({
@@ -424,7 +425,7 @@ class GuestCounters {
 
 const FAULT_STATES = ["InService", "OutOfService"] as const;
 
-/** What failed of the guests' sides, on this node or seen from it; the series of a component are there once it has failed. */
+/** Metrics of the faults that this node has observed on either side. A component's series appear after its first fault. */
 class FaultMetrics {
   readonly #faults;
   readonly #states;
@@ -432,12 +433,12 @@ class FaultMetrics {
   constructor(registry: MetricsRegistry) {
     this.#faults = registry.counter({
       name: "twinrun_faults_total",
-      help: "Faults seen of parts of the guest's sides, by the node they belong to.",
+      help: "Observed component faults of the VM's replicas, by the component's node.",
       labelNames: ["guest", "node", "component", "code"],
     });
     this.#states = registry.gauge({
       name: "twinrun_component_state",
-      help: "1 for the state that a part of the guest's sides is in since it failed, 0 for the others.",
+      help: "1 for the current state of a replica's component that has had a fault, 0 for the others.",
       labelNames: ["guest", "node", "component", "state"],
     });
   }

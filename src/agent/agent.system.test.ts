@@ -1,4 +1,4 @@
-/** The real agent with real QEMU processes and a fake engine: who is started, adopted, killed, and when. */
+/** Process lifecycle tests: the real agent with real QEMU processes and a fake engine. */
 import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { spawn } from "node:child_process";
@@ -67,7 +67,7 @@ const gone = (pid: number): Promise<true> =>
   until(`process ${pid} is gone`, () => (readIdentity(pid) === undefined ? true : undefined));
 
 describe("a guest that is assigned", () => {
-  test("gets an engine, and the QEMU that the engine asks for", async () => {
+  test("gets an engine, and the QEMU that the engine requests", async () => {
     const host = await openHost();
     host.assign(web);
     host.script("web", { wants: "standby" });
@@ -102,7 +102,7 @@ describe("a guest that is assigned", () => {
     });
   });
 
-  test("tells its engine when QEMU dies", async () => {
+  test("notifies its engine when QEMU dies", async () => {
     const host = await openHost();
     host.assign(web);
     host.script("web", { wants: "primary" });
@@ -143,7 +143,7 @@ describe("a guest that is assigned", () => {
     expect(await untilHeard(host, "configure", after.enginePid)).toMatchObject({ message: { found: null } });
   });
 
-  test("rests after it shut itself down, also over a restart of the agent, until somebody starts it", async () => {
+  test("stays stopped after it shut itself down, even across an agent restart, until it is started", async () => {
     const host = await openHost();
     host.assign(web);
     host.script("web", { wants: "primary" });
@@ -169,7 +169,7 @@ describe("a guest that is assigned", () => {
     await untilRunning(host);
   });
 
-  test("says why when QEMU cannot start, and leaves nothing behind", async () => {
+  test("reports why when QEMU cannot start, and leaves nothing behind", async () => {
     const host = await openHost();
     host.assign({
       ...web,
@@ -188,7 +188,7 @@ describe("a guest that is assigned", () => {
     expect(host.listQemus()).toEqual([]);
   });
 
-  test("says why when there is no such program", async () => {
+  test("reports why when the QEMU binary does not exist", async () => {
     const host = await openHost();
     host.assign({ ...web, qemu: { ...webQemu, binary: "/usr/bin/no-qemu" } });
     host.script("web", { wants: "primary" });
@@ -209,7 +209,7 @@ describe("a guest that is assigned", () => {
   });
 });
 
-describe("the end of the agent", () => {
+describe("agent exit", () => {
   test("kill -9: the engine follows, QEMU stays and is adopted by the next agent", async () => {
     const host = await openHost();
     host.assign(web);
@@ -222,7 +222,7 @@ describe("the end of the agent", () => {
     await host.start();
     const after = await untilRunning(host, { enginePid: before.enginePid });
     expect(after.qemu).toEqual(before.qemu);
-    // Nobody is this QEMU's parent any more, and its death is noticed all the same.
+    // This QEMU is orphaned, but its exit is still detected.
     process.kill(after.qemu.pid, "SIGKILL");
     expect(await untilHeard(host, "guestDied", after.enginePid)).toMatchObject({ message: { pid: after.qemu.pid } });
   });
@@ -265,7 +265,7 @@ describe("the end of the agent", () => {
     }
   });
 
-  test("a record whose process id was given out again is not believed", async () => {
+  test("a record whose PID was reused is ignored", async () => {
     const host = await openHost();
     host.assign(web);
     host.script("web", { wants: "primary" });
@@ -343,7 +343,7 @@ describe("the end of the agent", () => {
     expect(listFarewells(host)).toEqual(["stop"]);
   });
 
-  test("a successor goes on after an agent that was killed, and begins at once where there is none", async () => {
+  test("a successor takes over from a killed agent, and starts immediately if there is no agent", async () => {
     const [host, before] = await startProtected("--successor");
     const successor = await host.startSuccessor();
     await host.end("SIGKILL");
@@ -385,7 +385,7 @@ const readFaults = async (host: AgentHost): Promise<readonly FaultRecord[]> =>
 
 describe("faults", () => {
   const fault = { component: "disk/system", code: "DiskFailed", message: "write failed: EIO" } as const;
-  test("that an engine tells have a record, which outlives the agent, until it says that they are repaired", async () => {
+  test("that an engine reports are recorded across agent restarts until it reports their repair", async () => {
     const host = await openHost();
     host.assign(web);
     await host.start();
@@ -401,7 +401,7 @@ describe("faults", () => {
     );
   });
 
-  test("an engine that is killed has one", async () => {
+  test("a killed engine is recorded as a fault", async () => {
     const host = await openHost();
     host.assign(web);
     await host.start();
@@ -417,7 +417,7 @@ describe("faults", () => {
 });
 
 describe("a change of assignments", () => {
-  test("unassigned: engine and QEMU go", async () => {
+  test("unassigned: engine and QEMU are stopped", async () => {
     const host = await openHost();
     host.assign(web);
     host.script("web", { wants: "primary" });
@@ -446,7 +446,7 @@ describe("a change of assignments", () => {
     await gone(qemu.pid);
   });
 
-  test("unassigned while no agent ran: QEMU goes", async () => {
+  test("unassigned while no agent ran: QEMU is stopped", async () => {
     const host = await openHost();
     host.assign(web);
     host.script("web", { wants: "primary" });
@@ -458,7 +458,7 @@ describe("a change of assignments", () => {
     await gone(qemu.pid);
   });
 
-  test("a bad or missing file changes nothing, also over a restart, and is told", async () => {
+  test("an invalid or missing file changes nothing, even across a restart, and is reported", async () => {
     const host = await openHost();
     host.assign(web);
     host.script("web", { wants: "primary" });
@@ -482,7 +482,7 @@ describe("a change of assignments", () => {
     expect((await host.guest("web"))?.enginePid).toBe(after.enginePid);
   });
 
-  test("another contract is told to the engine; other disks wait for the next QEMU", async () => {
+  test("a changed contract is sent to the engine; changed disks wait for the next QEMU", async () => {
     const host = await openHost();
     host.assign(web);
     host.script("web", { wants: "primary" });
@@ -505,7 +505,7 @@ describe("a change of assignments", () => {
   });
 });
 
-test("a QEMU that waits goes on to the next engine, and makes room before that for one with other disks", async () => {
+test("a waiting QEMU is passed to the next engine, or replaced first if the disks have changed", async () => {
   const host = await openHost();
   host.assign(web);
   host.script("web", { wants: "standby" });
@@ -535,7 +535,7 @@ describe("guests that share links", () => {
   const untilShare = (host: AgentHost, guest: string, mib: number | null): Promise<true> =>
     until(`the engine of ${guest} has a share of ${mib} MiB/s`, () => shares(host, guest).at(-1) === mib || undefined);
 
-  test("may use what the others leave; those that want more than there is get equal parts, until nobody says what there is", async () => {
+  test("may use spare bandwidth, and get equal shares under contention until the capacity is unset", async () => {
     const host = await openHost();
     const db = buildAssignment({ guest: "db", port: 7200, linkCapacity });
     host.assign({ ...web, linkCapacity }, db);
@@ -559,7 +559,7 @@ describe("guests that share links", () => {
 });
 
 describe("the endpoint", () => {
-  test("is private, and shows, scrapes and presses", async () => {
+  test("is private, and serves status, metrics and commands", async () => {
     const host = await openHost();
     host.assign(web);
     host.script("web", { wants: "primary" });
@@ -580,7 +580,7 @@ describe("the endpoint", () => {
     expect(await host.ask("GET", "/x")).toMatchObject({ code: 404 });
   });
 
-  test("does not ask an engine for figures while those of its last report are fresh", async () => {
+  test("does not query an engine for stats while its last report is fresh", async () => {
     const host = await openHost();
     host.assign(web);
     host.script("web", { wants: "primary" });
@@ -594,7 +594,7 @@ describe("the endpoint", () => {
     expect(host.heard("web").map(({ message }) => message.tag)).not.toContain("totalsWanted");
   });
 
-  test("has the figures of a guest although its engine does not answer, and refuses a bad list of guests", async () => {
+  test("returns a guest's stats although its engine does not respond, and refuses an invalid guest list", async () => {
     const host = await openHost();
     host.assign(web);
     host.script("web", { wants: "primary" });
@@ -622,7 +622,7 @@ describe("the endpoint", () => {
     expect(await host.ask("POST", "/figures")).toMatchObject({ code: 405 });
   });
 
-  test("over TCP asks for a certificate of ours, and only shows", async () => {
+  test("over TCP requires a certificate from our CA, and is read-only", async () => {
     const host = await openHost();
     host.assign(web);
     await host.start("--metrics", `127.0.0.1:${metricsPort}`);
@@ -687,7 +687,7 @@ describe("heartbeats", () => {
     await untilLinks(a, true);
   });
 
-  test("that end without a word put the peer's host on record, until it is heard again for a while", async () => {
+  test("that stop unannounced record a fault of the peer's host, until they have resumed for a while", async () => {
     const a = await openHost("host-a");
     const b = await openHost("host-b");
     const [one, other] = [
@@ -746,7 +746,7 @@ describe("heartbeats", () => {
     a.assign({ ...web, links: [{ name: "one", localHost: "127.0.0.1", peerHost: "127.0.1.1" }] });
     a.script("web", { wants: "primary" });
     b.assign({ ...web, links: [{ name: "one", localHost: "127.0.1.1", peerHost: "127.0.0.1" }], peerNode: "host-a" });
-    // What an earlier agent has seen stays a fault for five minutes, also where the part is not there.
+    // A fault recorded by a previous agent persists for five minutes, even if the component is absent.
     const fault = { code: "DiskFailing", message: "it fails", since: "2026-01-31T08:00:00Z" };
     const disk = { id: "Z1", part: "disk/sdz", source: "disks", bootId: "", tallies: {}, wasSound: true, fault };
     writeFileSync(join(a.directory, ".hardware.json"), JSON.stringify([disk]));

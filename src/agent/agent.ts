@@ -1,9 +1,9 @@
 /**
- * The agent of one node: runs the engine of every guest assigned here, and nothing that is not.
+ * Node agent: runs one engine for each guest that is assigned to this node.
  *
- * It is made when its turn has come (agent-lock.ts).
- * Start, in this order: remove engines that outlived an earlier agent, adopt or remove what QEMU runs, start engines.
- * Stop: ask every engine to leave, and to hand over unless a successor waits; QEMU processes that are left run on for the next agent.
+ * It is created once the agent lock is held (agent-lock.ts). At startup it kills engines left by a previous agent,
+ * adopts or kills running QEMU processes, and then starts engines. At shutdown it stops every engine, with a switchover
+ * unless a successor is waiting. Remaining QEMU processes keep running for the next agent.
  */
 import { join } from "node:path";
 import { type HardwareFault } from "../api/hardware-fault.ts";
@@ -46,7 +46,7 @@ import { GuestRegistry } from "./guest-registry.ts";
 export type AgentOptions = {
   readonly settings: NodeSettings;
   readonly turn: AgentLock;
-  /** The module of couriers: main/courier.ts. */
+  /** Path of the courier's entry point, main/courier.ts. */
   readonly courierPath: string;
   readonly migration: MigrationMeans;
   readonly source: AssignmentSource;
@@ -63,7 +63,7 @@ export type AgentOptions = {
   readonly metrics?: Endpoint | undefined;
   /** The watchdogs to which the agent reports the state of this node. */
   readonly watchdogs?: readonly Endpoint[] | undefined;
-  /** Told of every change of state of an engine, beside the metrics. */
+  /** Called on every engine state transition. */
   readonly onTransition?: ((guest: string, transition: EngineTransition) => void) | undefined;
   readonly stopTimeoutMs: number;
   readonly log: Log;
@@ -83,7 +83,7 @@ export class Agent implements NodeControl {
   readonly #endpoint: LocalEndpoint;
   readonly #heartbeats: NodeHeartbeats | undefined;
   #settings: NodeSettings;
-  /** Called when the status of a guest may read differently. */
+  /** Called when the status of a guest may have changed. */
   onGuestChanged: (guest: string) => void = () => undefined;
   readonly #guests: GuestRegistry;
   #assignmentProblem: string | undefined;
@@ -201,7 +201,7 @@ export class Agent implements NodeControl {
 
   async start(): Promise<void> {
     const { settings, turn, launcher, source, log } = this.#options;
-    // The children of an earlier agent with this run directory end by themselves, unless they hang.
+    // The children of an earlier agent with this run directory exit by themselves, unless they hang.
     const markers = [ENGINE_MARKER, COURIER_MARKER, MIGRATOR_MARKER];
     await killMarked(markers, settings.runDirectory, log, (pid) => turn.spares.has(pid));
     await this.#listen();
@@ -233,7 +233,7 @@ export class Agent implements NodeControl {
     });
   }
 
-  /** Hands over what can be handed over, unless a successor waits; leaves QEMU running. */
+  /** Switches guests over where possible, unless a successor is waiting. Leaves QEMU running. */
   async stop(): Promise<void> {
     const { turn, stopTimeoutMs, log } = this.#options;
     this.#isStopping = true;
@@ -247,7 +247,9 @@ export class Agent implements NodeControl {
     const hasSuccessor = await turn.hasSuccessor();
     log.info(
       {},
-      hasSuccessor ? "a successor waits, so guests stay here" : "engines hand over where a standby is in sync",
+      hasSuccessor
+        ? "a successor is waiting, so VMs stay on this node"
+        : "switching over the VMs whose standby is in sync",
     );
     await Promise.all([...this.#guests.runners.values()].map((runner) => runner.stop(stopTimeoutMs, hasSuccessor)));
     await Promise.all(this.#guests.leaving.values());
@@ -310,12 +312,12 @@ export class Agent implements NodeControl {
     });
   }
 
-  /** What a guest that is assigned here can be asked for; undefined for any other. */
+  /** Returns the guest's runner, or undefined if the guest is not assigned to this node. */
   findGuest(guest: string): GuestRunner | undefined {
     return this.#guests.runners.get(guest);
   }
 
-  /** What goes into the report of the guest's side (agent/core/side-status.ts); undefined when it is not assigned here. */
+  /** Input for the report of the guest's side (agent/core/side-status.ts); undefined when it is not assigned here. */
   readGuest(guest: string): (GuestStatus & { readonly hardwareFaults: readonly HardwareFault[] }) | undefined {
     const status = this.#guests.runners.get(guest)?.readStatus();
     const traffic = this.#linkMeter.read(guest);
@@ -338,12 +340,12 @@ export class Agent implements NodeControl {
     return measured.map(({ link, rtt: { p50Ms, p99Ms } }) => ({ link, p50Ms, p99Ms }));
   }
 
-  /** What failed of the guest's sides as far as this node has seen it; the one that changed last first. */
+  /** The faults that this node has observed on either side, most recently changed first. */
   readFaults(guest: string): readonly FaultRecord[] {
     return this.#faults.read(guest);
   }
 
-  /** Other endpoints of the same quorum: every engine goes over to them while it runs. */
+  /** Updates the endpoints of the same quorum. Engines switch to them without a restart. */
   setQuorum(quorum: readonly Endpoint[]): void {
     this.#settings = { ...this.#settings, quorum };
     for (const runner of this.#guests.runners.values()) {
@@ -402,7 +404,7 @@ export class Agent implements NodeControl {
       return;
     }
     const running = [...this.#guests.runners.values()].map(({ assignment }) => assignment);
-    this.#log.info({ guests: assignments.map(({ guest }) => guest) }, "took assignments over");
+    this.#log.info({ guests: assignments.map(({ guest }) => guest) }, "applied assignments");
     this.#couriers.follow(assignments);
     for (const action of planAssignmentChange(running, assignments)) {
       this.#guests.apply(action);

@@ -1,6 +1,6 @@
 /**
- * Stands between an engine that wants a QEMU and the supply. A guest is not booted while another site runs it, and no engine is told
- * of a QEMU whose disks are still coming back from there.
+ * Boot gate between an engine's request for a QEMU and the guest supply. It blocks the boot while another site runs the
+ * guest, and withholds a QEMU from the engine while a failback is still copying its disks.
  */
 import { messageOf } from "../lib/failure.ts";
 import { type AgentMessage, type EngineMessage, type GuestShape } from "../replication/core/assignment.ts";
@@ -13,7 +13,7 @@ export type BootGateOptions = {
   /** Whether this is still the guest's engine. */
   readonly isCurrent: (engine: EngineProcess) => boolean;
   readonly hasRecovery: () => boolean;
-  /** Rejects with a sentence for people if the disks here must not be booted. */
+  /** Rejects with a user-facing message if the disks here must not be booted. */
   readonly findOtherSite: () => Promise<BootObstacle | undefined>;
   readonly onChanged: () => void;
 };
@@ -21,7 +21,7 @@ export type BootGateOptions = {
 export class BootGate {
   readonly #options: BootGateOptions;
   #isBooting = false;
-  /** Set while the guest has a QEMU in a pod that must not run, because its disks are not back from another site. */
+  /** Set while the guest's QEMU in a pod must not run, because the failback of its disks is incomplete. */
   #podReturn: AbortController | undefined;
   #refusal: string | undefined;
 
@@ -29,12 +29,12 @@ export class BootGate {
     this.#options = options;
   }
 
-  /** Whether a boot waits to hear of other sites, or for the disks to come back from one. */
+  /** True while a boot waits for the check of other sites or for a failback. */
   get isBooting(): boolean {
     return this.#isBooting;
   }
 
-  /** Why the last boot was refused. An engine ends over that, and the next one reports before it asks again. */
+  /** Reason of the last refused boot. Stored because the engine exits, and the next one reports before it retries. */
   get refusal(): string | undefined {
     return this.#refusal;
   }
@@ -43,7 +43,9 @@ export class BootGate {
     this.#podReturn?.abort();
   }
 
-  /** Ends a return with its QEMU: the next engine would open the disks of the QEMU that it finds, while a courier writes to them. */
+  /**
+   * Aborts a failback and kills its QEMU. Otherwise the next engine would open its disks while a courier writes to them.
+   */
   noteEngineEnd(): void {
     this.#isBooting = false;
     this.#options.supply.cancel();
@@ -55,7 +57,7 @@ export class BootGate {
   }
 
   async provide(engine: EngineProcess, { as, fresh }: Extract<EngineMessage, { tag: "guestWanted" }>): Promise<void> {
-    // A takeover wants no QEMU: one that waits as a standby goes on.
+    // A takeover does not request a QEMU: it resumes the standby's.
     const isBoot = as === "primary";
     this.#isBooting = isBoot && this.#options.hasRecovery();
     let site: BootObstacle | undefined;
@@ -88,7 +90,7 @@ export class BootGate {
     const bringBack = site?.bringBack;
     this.#isBooting = bringBack !== undefined;
     if (site !== undefined && bringBack === undefined) {
-      engine.send({ tag: "guestFailed", message: `${site.by} has started the guest at another site (${site.reason})` });
+      engine.send({ tag: "guestFailed", message: `${site.by} has started the VM at another site (${site.reason})` });
       return;
     }
     this.#options.supply.provide({
@@ -105,7 +107,7 @@ export class BootGate {
     });
   }
 
-  /** If the disks do not come back the engine ends, and the QEMU with it. */
+  /** If the failback fails, the engine exits and QEMU is killed. */
   async #answerWhenBack(
     engine: EngineProcess,
     found: Extract<AgentMessage, { tag: "guestFound" }>,
@@ -116,7 +118,7 @@ export class BootGate {
     try {
       const isBack = await bringBack(found, podReturn.signal);
       if (!isBack || podReturn.signal.aborted) {
-        throw new Error("the guest's return from another site was broken off");
+        throw new Error("the VM's failback from another site was aborted");
       }
       this.#podReturn = undefined;
       this.#isBooting = false;

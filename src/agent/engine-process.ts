@@ -1,14 +1,14 @@
 /**
- * One engine: a child process that speaks with us over Node's IPC channel (replication/core/assignment.ts says what).
+ * Engine child process, connected over Node's IPC channel (messages: replication/core/assignment.ts).
  *
- * Its end comes as `onEnded`, exactly once and after its last message. It has a session of its own, so that an interrupt
- * typed at the agent's terminal reaches the agent alone, which then stops engines in order. It carries
- * TWINRUN_ENGINE=<run directory>, so that the next agent finds one that hangs instead of ending with its channel.
+ * `onEnded` is called exactly once, after the last message. The engine has its own session, so that an interrupt at the
+ * terminal reaches only the agent, which then stops the engines gracefully. Its environment has TWINRUN_ENGINE=<run
+ * directory>, so that the next agent can find an engine that hangs instead of exiting when its channel closes.
  *
- * Memory: an engine's own data live outside V8's heap, so its heap is kept small. With the compiled code of its modules
- * in a cache, Node loads neither its type stripper nor the sources: the engine before its first message is 71 MiB
- * resident instead of 94, and 103 without our flags (Node 24.21, x64). That counts once per guest, so the agent fills the
- * cache beforehand with an engine that has no channel and ends at once.
+ * Memory: the engine's data is outside V8's heap, so the heap is kept small. With a compile cache, Node loads neither
+ * its type stripper nor the sources: before its first message the engine is 71 MiB resident instead of 94, and 103
+ * without our flags (Node 24.21, x64). This applies per guest, so the agent warms the cache with an engine that has no
+ * channel and exits at once.
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -29,7 +29,7 @@ export type EngineEnded = {
 };
 
 /**
- * The young generation sets how much garbage piles up before it is looked at: with 4 MiB semi-spaces the standby of a guest
+ * The young generation sets how much garbage piles up before it is collected: with 4 MiB semi-spaces the standby of a guest
  * at 60 checkpoints a second spent a fifth of its time on collections. One worker thread for V8 is enough beside one busy
  * main thread on hosts with few cores.
  */
@@ -57,11 +57,11 @@ export class EngineProcess extends IpcChild<AgentMessage> {
   #totalsFreshUntilMs = -Infinity;
   #totalsWanted: PromiseWithResolvers<void> | undefined;
 
-  /** `child` comes from {@link forkEngine}, and has not been told anything yet. */
+  /** `child` comes from {@link forkEngine}, and has not been sent a message yet. */
   constructor(child: ChildProcess) {
     super(child);
     child.on("message", (message) => {
-      // The engine is of the same build as we are: its messages are what the type says.
+      // The engine is from the same build, so its messages need no validation.
       this.#take(message as EngineMessage);
     });
     child.on("error", (error) => {
@@ -99,7 +99,7 @@ export class EngineProcess extends IpcChild<AgentMessage> {
 
   /**
    * Resolves at once while the last totals are fresh, and otherwise when the engine has sent new ones or has ended. An engine that
-   * hangs gets one question, however many ask.
+   * hangs gets only one request, however many callers wait.
    */
   refreshTotals(): Promise<void> {
     if (monotonicMs() < this.#totalsFreshUntilMs) {
@@ -136,15 +136,15 @@ export class EngineProcess extends IpcChild<AgentMessage> {
     this.#totalsWanted?.resolve();
     this.onEnded({
       reason: this.#lastWord?.reason,
-      message: this.#lastWord?.message ?? `engine ended with ${says} without a word`,
+      message: this.#lastWord?.message ?? `engine exited unexpectedly with ${says}`,
       livedMs: this.uptimeMs,
     });
   }
 }
 
 /**
- * The directory for this very code, filled when it was not: so even the first engine starts small. Costs half a second of
- * CPU after an installation or upgrade. What was compiled from other code is removed.
+ * Returns the compile cache for this version of the code, and fills it if needed so that even the first engine starts
+ * small. That costs half a second of CPU after an installation or upgrade. Caches of other versions are removed.
  */
 export async function openEngineCache(cacheDirectory: string, enginePath: string, log: Log): Promise<string> {
   const name = `compiled-${readCodeKey(dirname(dirname(enginePath)))}`;
@@ -160,7 +160,7 @@ export async function openEngineCache(cacheDirectory: string, enginePath: string
   return directory;
 }
 
-/** Stands for the state of the code: Node's version, and size and time of every file (npm gives all files the same time). */
+/** Fingerprints the code: Node's version, and size and time of every file (npm gives all files the same time). */
 function readCodeKey(codeDirectory: string): string {
   const files = readdirSync(codeDirectory, { recursive: true, withFileTypes: true })
     .filter((file) => file.isFile() && /[.][jt]s$/.test(file.name))
@@ -175,20 +175,20 @@ function readCodeKey(codeDirectory: string): string {
     .slice(0, 16);
 }
 
-/** A cache that cannot be had costs memory, nothing else: whatever fails here is told and passed over. */
+/** A missing cache only costs memory, so errors are logged and ignored. */
 async function fillCache(enginePath: string, directory: string, log: Log): Promise<void> {
-  // Under its final name only when it is whole: half a cache would be taken for a full one ever after.
+  // Renamed only when complete: a partial cache would be mistaken for a full one.
   const fresh = `${directory}.${process.pid}`;
   await warmUp(enginePath, fresh, log);
   try {
     renameSync(fresh, directory);
   } catch (error) {
-    log.warn({ error }, "keeping no compiled code from this start; another agent has filled the cache meanwhile");
+    log.warn({ error }, "discarding the compiled code; another agent has filled the cache meanwhile");
     rmSync(fresh, { recursive: true, force: true });
   }
 }
 
-/** An engine without a channel loads everything, ends, and leaves what Node compiled. */
+/** An engine without a channel loads all modules and exits, which fills the cache. */
 async function warmUp(enginePath: string, directory: string, log: Log): Promise<void> {
   const child = spawn(process.execPath, [...NODE_FLAGS, enginePath], {
     stdio: "ignore",

@@ -1,17 +1,18 @@
-/** Asks an engine to leave, and sees to it that it does in time. */
+/** Graceful engine shutdown with a timeout. */
 import { type Log } from "../platform/telemetry/log.ts";
 import { type EngineProcess } from "./engine-process.ts";
 
 export type StopOrder = {
   readonly timeoutMs: number;
   /**
-   * What becomes of a guest that runs here. `moves`: it is handed over. `movesInTime`: the same, but if that takes too long it stays.
-   * `stays`: the quorum lets it run on here alone. `untouched`: the engine leaves without asking anybody.
+   * The treatment of a guest that runs here. `moves`: switch over. `movesInTime`: the same, but the guest stays if that
+   * times out. `stays`: the quorum lets it continue here alone. `untouched`: the engine exits without contacting the
+   * peer or the quorum.
    */
   readonly guest: "moves" | "movesInTime" | "stays" | "untouched";
 };
 
-/** How long an engine gets after `keepGuest` to hear from the quorum and let go of QEMU, before it is killed. */
+/** Grace period after `keepGuest` for the engine to get the quorum's response and detach from QEMU, before it is killed. */
 const KEEP_GUEST_MS = 5_000;
 
 /** Resolves with `ended`, which has to resolve when the engine has ended. */
@@ -27,7 +28,7 @@ export async function stopEngine(
     engine.kill();
   };
   const keep = (): void => {
-    log.warn({ timeoutMs }, "the hand-over takes too long; the guest stays, and runs alone until the next agent");
+    log.warn({ timeoutMs }, "the switchover timed out; the VM stays here, unprotected until the next agent starts");
     engine.send({ tag: "keepGuest" });
     timer = setTimeout(kill, KEEP_GUEST_MS);
   };

@@ -4,16 +4,16 @@
  *   starting --engine up--> running --engine ended--> waiting --backoff over--> running
  *                              |                                                  |
  *                              +-- guest shut itself down --> ended --start()-----+
- *                              +-- released --> released --release called off-----+
+ *                              +-- released --> released --release cancelled------+
  *                              +-- stop(), remove() --> stopped
  *
  * A guest that is protected while it runs is `migrating` in place of `running`, until its migration lets an engine start.
  *
  * Invariants:
  * - At most one engine of the guest at any time.
- * - A guest whose engine says `fenced` or `ended` has no QEMU afterwards, whatever the engine managed to say before.
+ * - A guest whose engine exits as `fenced` or `ended` has no QEMU afterwards, whatever messages came before.
  * - `ended` and `released` outlive the agent (the files `ended.json` and `released.json` in the guest's run directory), not
- *   the host. A released guest's QEMU is nobody's business here, whatever becomes of it.
+ *   the host. A released guest's QEMU is no longer managed.
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -105,7 +105,7 @@ export class EngineSupervisor {
     this.startEngine();
   }
 
-  /** Ends the rest of a side whose peer runs the guest again without it. Without effect on any other. */
+  /** Restarts a shut-down side as a standby if its peer runs the guest again. Otherwise does nothing. */
   rejoin(peer: PeerWord): void {
     // The file of an earlier release has neither time nor term.
     const rest = (readStateFile(this.#endedPath) ?? {}) as Partial<SideRest>;
@@ -115,7 +115,7 @@ export class EngineSupervisor {
       keepStateFile(this.#endedPath, { ...rest, at: new Date().toISOString() }, this.#log);
     }
     if (this.#state === "ended" && isToRejoin({ at, term }, peer)) {
-      this.#log.warn({ peer: peer.node }, "the guest runs again at the other side; this side becomes its standby");
+      this.#log.warn({ peer: peer.node }, "the VM runs again on the peer; this replica rejoins as its standby");
       this.startEnded();
     }
   }
@@ -153,7 +153,7 @@ export class EngineSupervisor {
     removeStateFile(this.#endedPath);
   }
 
-  /** To be called every few seconds: an engine that hangs neither ends nor speaks. */
+  /** Kills a hung engine. Call every few seconds. */
   checkEngine(): void {
     this.#options.migration.check();
     if (this.#engine !== undefined && this.#engine.silentMs > ENGINE_SILENCE_MS_MAX) {
@@ -220,7 +220,7 @@ export class EngineSupervisor {
     this.#options.onChanged();
   }
 
-  /** Also while the agent stops: the next agent must not boot a guest that switched itself off meanwhile. */
+  /** Runs even while the agent stops: the next agent must not boot a guest that switched itself off meanwhile. */
   #keepRest({ reason, message }: EngineEnded): void {
     if (reason === "ended") {
       const rest: SideRest = { at: new Date().toISOString(), term: this.report?.term ?? 0 };
@@ -260,7 +260,7 @@ export class EngineSupervisor {
   #scheduleRestart(afterMs: number): void {
     this.#state = "waiting";
     this.#restartTimer = setTimeout(() => {
-      // The start waits for pending work on QEMU, so that the new engine is told of the QEMU that really exists.
+      // The start waits for pending work on QEMU, so that the new engine is given the QEMU that really exists.
       void this.#options.supply.renewWaiting().then(() => {
         if (this.#state === "waiting") {
           this.#restartsCount += 1;

@@ -1,6 +1,6 @@
 /**
- * The fault records of the guests of one node. They outlive the agent, as faults.json in a guest's run directory; what they say
- * beyond the life of the host is for the cluster to keep.
+ * Fault records of a node's guests. They survive an agent restart as faults.json in each guest's run directory. Only
+ * the cluster retains them across a host reboot.
  */
 import { join } from "node:path";
 import { parseSeenFault } from "../api/fault.ts";
@@ -20,7 +20,7 @@ import { keepStateFile, readStateFile, removeStateFile } from "../platform/linux
 export type FaultRecorderOptions = {
   readonly node: string;
   readonly runDirectory: string;
-  /** The records of the guest read differently. */
+  /** Called when the guest's records have changed. */
   readonly onChanged: (guest: string, effects: readonly FaultEffect[]) => void;
   readonly log: Log;
 };
@@ -62,7 +62,7 @@ export class FaultRecorder {
     this.#options.onChanged(guest, effects);
   }
 
-  /** The guest has its sides on these nodes now. */
+  /** Drops the records of nodes that no longer host a side of the guest. */
   keepSides(guest: string, nodes: readonly string[]): void {
     const before = this.read(guest);
     const records = forgetOthers(before, nodes);
@@ -72,7 +72,7 @@ export class FaultRecorder {
     }
   }
 
-  /** Takes the node's present uplinks, over which clients reach guests, and ends the faults of former uplinks. */
+  /** Ends the faults of uplinks that are no longer configured. */
   keepUplinks(guest: string, uplinks: readonly string[]): void {
     for (const event of listFormerUplinks(this.read(guest), { node: this.#options.node, uplinks })) {
       this.note(guest, event);
@@ -92,7 +92,7 @@ export class FaultRecorder {
     keepStateFile(this.#pathOf(guest), { version: VERSION, records }, this.#options.log);
   }
 
-  /** The guest has nothing to do with this node any more. */
+  /** Deletes the records of a guest that has left this node. */
   forget(guest: string): void {
     this.#records.delete(guest);
     removeStateFile(this.#pathOf(guest));

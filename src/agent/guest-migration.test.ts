@@ -7,7 +7,7 @@ import { type MigrationOrder } from "../replication/core/migration-order.ts";
 import { silentLog } from "../platform/telemetry/log.ts";
 import { GuestMigration } from "./guest-migration.ts";
 
-/** Answers an override with a report of all that it was sent before. */
+/** Responds to an override with a report of all messages received so far. */
 const MIGRATOR = `const heard = [];
 process.on("message", ({ tag }) => tag === "force"
   ? process.send({ tag: "report", report: { attempt: "1", phase: "Waiting", message: heard.join(" ") } })
@@ -26,7 +26,7 @@ test.each([
   { role: "source", isCalledOff: false, heard: "configure callOff" },
   { role: "target", isCalledOff: true, heard: "configure callOff" },
 ] as const)(
-  "a $role learns of a call-off once (before its start: $isCalledOff)",
+  "a $role is notified of a cancellation once (before its start: $isCalledOff)",
   async ({ role, isCalledOff, heard }) => {
     directory = mkdtempSync(join(tmpdir(), "twinrun-migration-"));
     const migratorPath = join(directory, "migrator.cjs");

@@ -1,10 +1,10 @@
 /**
- * Keeps the migrator of one guest running until its attempt has an outcome, and says whether the guest's engine has to wait.
+ * Migrator supervisor: runs one guest's migrator until its attempt has an outcome, and blocks the guest's engine meanwhile.
  *
  * Invariants:
- * - At most one migrator of the guest at any time, and none beside an engine.
- * - An attempt that has left a mark is brought to its outcome before anything else begins, also if its order is gone: the source may
- *   be frozen, and the target may have a guest that nobody else has.
+ * - A guest has at most one migrator, and never a migrator and an engine.
+ * - An attempt that has left a marker file is completed before anything else starts, even if its order is gone: the
+ *   source may be frozen, and the target may have the only copy of the guest.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type EngineConfig } from "../replication/core/assignment.ts";
@@ -23,9 +23,9 @@ import { HelperProcess, type EngineProgram } from "../platform/linux/helper-proc
 import { type GuestSupply } from "./launch/guest-supply.ts";
 import { readMigrationMark } from "../live-protection/migrator/migration-mark.ts";
 
-/** What all migrations of a node share. */
+/** Dependencies shared by all migrations of a node. */
 export type MigrationMeans = {
-  /** The module of migrators: main/migrator.ts. */
+  /** Path of the migrator's entry point, main/migrator.ts. */
   readonly migratorPath: string;
   /** Finds the QEMU of an ordinary instance on this node. */
   readonly findSource: (
@@ -39,10 +39,10 @@ export type GuestMigrationOptions = MigrationMeans & {
   readonly supply: Pick<GuestSupply, "provide" | "cancel">;
   /** The guest's run directory. */
   readonly runDirectory: string;
-  /** What an engine of the guest would be told now. */
+  /** Returns the guest's current engine configuration. */
   readonly config: () => EngineConfig;
   readonly log: Log;
-  /** Called when there is news, or {@link GuestMigration.follow} may answer differently. */
+  /** Called on a new report, or when the result of {@link GuestMigration.follow} may have changed. */
   readonly onChanged: () => void;
 };
 
@@ -57,7 +57,7 @@ type Migrator = {
 
 export const MIGRATOR_MARKER = "TWINRUN_MIGRATOR";
 const RESTART_MS = 1_000;
-/** A migrator that hangs may keep its guest standing, and only its death calls the guard. */
+/** A hung migrator may leave its guest paused, and only its exit triggers the guard. */
 const SILENCE_MS_MAX = 20_000;
 const MIB = 2 ** 20;
 
@@ -72,7 +72,7 @@ export class GuestMigration {
     this.#options = options;
   }
 
-  /** Whether `order` keeps an engine from running on this side. */
+  /** Returns whether `order` keeps an engine from running on this side. */
   isOrdered(order: MigrationOrder | undefined): boolean {
     return order !== undefined && this.readReport(order)?.phase !== "Moved";
   }
@@ -115,8 +115,8 @@ export class GuestMigration {
   }
 
   /**
-   * Calls an open attempt off, and resolves with its outcome, however long that takes: nobody else would let a frozen
-   * guest go on.
+   * Cancels an unfinished attempt and waits for its outcome without a timeout, because nothing else would resume a
+   * frozen guest.
    */
   async finish(): Promise<void> {
     while (this.follow(undefined)) {
@@ -125,7 +125,7 @@ export class GuestMigration {
     }
   }
 
-  /** The source gets `timeoutMs` to let its guest go on. The target keeps what it has for the next agent. */
+  /** The source gets `timeoutMs` to resume its guest. The target retains its state for the next agent. */
   async stop(timeoutMs: number): Promise<void> {
     const migrator = this.#migrator;
     if (migrator?.order.role === "source") {
@@ -173,7 +173,7 @@ export class GuestMigration {
       MIGRATOR_MARKER,
       runDirectory,
     );
-    // A source reads the call-off in its order; a target has to be told.
+    // A source reads the cancellation from its order; a target needs a message.
     const calledOff = order.role === "source" && order.isCalledOff ? "asked" : undefined;
     const migrator: Migrator = { process, order, ended: Promise.withResolvers(), calledOff };
     process.onMessage = (message) => {
@@ -192,7 +192,7 @@ export class GuestMigration {
   #configOf(order: MigrationOrder): MigratorConfig {
     const config = this.#options.config();
     const { guest, node, peerNode, port, links, runDirectory, quorum, quorums, tls, checkpoint, linkCapacity } = config;
-    // Guests that are protected already need the links too, so the copy takes at most half of what they are said to carry.
+    // Guests that are protected already need the links too, so the copy takes at most half of their declared capacity.
     const capacities = [linkCapacity?.ownMiBPerSecond, linkCapacity?.peerMiBPerSecond];
     const limit = Math.min(checkpoint.resyncMiBPerSecond ?? Infinity, ...capacities.map((each = Infinity) => each / 2));
     return {
@@ -244,7 +244,7 @@ export class GuestMigration {
     supply.cancel();
     const mark = readMigrationMark(runDirectory);
     if (mark?.order.attempt !== migrator.order.attempt || mark.outcome === undefined) {
-      log.warn({ says }, "the migrator has ended without an outcome");
+      log.warn({ says }, "the migrator exited without an outcome");
       // A guest that is frozen waits for the next migrator.
       this.#rest(mark?.stage === "frozen" && says.startsWith("SIG") ? 0 : RESTART_MS);
     }

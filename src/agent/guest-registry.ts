@@ -16,7 +16,7 @@ type GuestRegistryOptions = {
 export class GuestRegistry {
   readonly #options: GuestRegistryOptions;
   readonly #runners = new Map<string, GuestRunner>();
-  /** Guests on their way out: their name must not be used again before they are gone. */
+  /** Removals in progress. A guest's name must not be reused until its removal has finished. */
   readonly #leaving = new Map<string, Promise<void>>();
 
   constructor(options: GuestRegistryOptions) {
@@ -66,7 +66,7 @@ export class GuestRegistry {
     before
       .then(() => (this.#runners.get(assignment.guest) === runner ? runner.start() : undefined))
       .catch((error: unknown) => {
-        log.error({ error, guest: assignment.guest }, "cannot start the guest's engine");
+        log.error({ error, guest: assignment.guest }, "cannot start the VM's engine");
       });
   }
 
@@ -76,8 +76,8 @@ export class GuestRegistry {
       return;
     }
     const { ownsGuests } = this.#options.launcher;
-    const says = ownsGuests ? "removing it" : "its engine ends, its QEMU stays";
-    this.#options.log.info({ guest }, `the guest is no longer assigned to this node; ${says}`);
+    const says = ownsGuests ? "removing it" : "stopping its engine and leaving QEMU running";
+    this.#options.log.info({ guest }, `the VM is no longer assigned to this node; ${says}`);
     this.#runners.delete(guest);
     this.#leave(guest, async () => {
       await runner.remove(this.#options.stopTimeoutMs);
@@ -85,21 +85,21 @@ export class GuestRegistry {
     });
   }
 
-  /** QEMU processes of guests that were unassigned while no agent ran. */
+  /** Kills the QEMU processes of guests that were unassigned while no agent ran. */
   removeUnassigned(assigned: ReadonlySet<string>): void {
     for (const guest of this.#options.launcher.listGuests()) {
       if (!assigned.has(guest) && !this.#leaving.has(guest)) {
-        this.#options.log.warn({ guest }, "killing the QEMU of a guest that is not assigned to this node");
+        this.#options.log.warn({ guest }, "killing the QEMU of a VM that is not assigned to this node");
         this.#leave(guest, () => this.#options.launcher.kill(guest));
       }
     }
   }
 
-  /** A removal begins only when the one before is over, which may still be handing the guest's QEMU over. */
+  /** Serializes removals, because the previous one may still be switching the guest over. */
   #leave(guest: string, remove: () => Promise<void>): void {
     const done = (this.#leaving.get(guest)?.then(remove) ?? remove())
       .catch((error: unknown) => {
-        this.#options.log.error({ error, guest }, "cannot remove the guest");
+        this.#options.log.error({ error, guest }, "cannot remove the VM");
       })
       .finally(() => {
         if (this.#leaving.get(guest) === done) {

@@ -11,7 +11,7 @@ import { type SpareEngines } from "./spare-engines.ts";
 import { type Endpoint, type TlsFiles } from "../lib/endpoint.ts";
 import { type EngineProgram } from "../platform/linux/helper-process.ts";
 
-/** What every guest of this node shares. */
+/** Settings shared by all guests of this node. */
 export type NodeSettings = {
   readonly node: string;
   readonly runDirectory: string;
@@ -21,7 +21,7 @@ export type NodeSettings = {
   readonly traceDirectory?: string | undefined;
 };
 
-/** Hears what happens to a guest, for the metrics and the log. */
+/** Listener for guest events, used by the metrics and the log. */
 export interface GuestListener {
   reported(guest: string, report: EngineReport): void;
   changed(guest: string, transition: EngineTransition): void;
@@ -42,8 +42,8 @@ export type GuestRunnerOptions = {
   /** Something in the status has changed. */
   readonly onChanged: () => void;
   /**
-   * Asked before the guest is booted: the site that runs it by now, as far as anybody can tell within a moment. Rejects with a
-   * sentence for people if the disks here must not be booted.
+   * Called before a boot. Returns the other site that runs the guest, if a quick check finds one. Rejects with a
+   * user-facing message if the local disks must not be booted.
    */
   readonly findOtherSite: () => Promise<BootObstacle | undefined>;
 };

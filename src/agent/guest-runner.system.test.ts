@@ -44,7 +44,7 @@ function createRunner(launcher: Partial<GuestLauncher>): GuestRunner {
   });
 }
 
-test("no engine begins while it cannot be known whether the guest runs: it would have its QEMU killed", async () => {
+test("no engine starts while it is unknown whether the guest runs: it would have its QEMU killed", async () => {
   let isFull = true;
   const runner = createRunner({
     adopt: () => (isFull ? Promise.reject(new Error("ENOSPC: no space left on device")) : Promise.resolve(undefined)),
@@ -83,7 +83,7 @@ function listHeard(tag: AgentMessage["tag"]): readonly AgentMessage[] {
 const disks = [{ id: "disk0", path: "/new" }];
 const SHUT_DOWN = { tag: "exiting", reason: "ended", message: "the VM was shut down from inside" } as const;
 
-test("an engine without a QEMU makes room for one that knows the disks that are assigned now", async () => {
+test("an engine without a QEMU is replaced by one that knows the disks that are assigned now", async () => {
   const runner = await startRunner();
   await until("an engine runs", () => listHeard("configure")[0]);
   runner.awaitNextStart(buildAssignment({ disks }));
@@ -112,7 +112,7 @@ test("an engine that takes over stays, and its QEMU gets the disks that this eng
   expect(listHeard("configure")).toHaveLength(1);
 });
 
-test("a guest that switches itself off while the agent stops rests under the next agent", async () => {
+test("a guest that switches itself off while the agent stops stays off under the next agent", async () => {
   writeFileSync(pathOf("fake-engine.json"), JSON.stringify({ ignoresStop: true }));
   const stopped = (await startRunner()).stop(50_000);
   await say(SHUT_DOWN);
@@ -120,7 +120,7 @@ test("a guest that switches itself off while the agent stops rests under the nex
   expect((await startRunner()).readStatus()).toMatchObject({ supervision: "ended", enginePid: null });
 });
 
-test("a side that rests rejoins a peer that owns the guest and runs it again, under the next agent too", async () => {
+test("a shut-down side rejoins a peer that owns the guest and runs it again, under the next agent too", async () => {
   const first = await startRunner();
   await say({ tag: "report", report: buildReport({ term: 3 }) });
   await say(SHUT_DOWN);
@@ -137,7 +137,7 @@ test("a side that rests rejoins a peer that owns the guest and runs it again, un
 test.each([
   { when: "is freed after a while", recovery: undefined, told: [{ by: null }] },
   { when: "is not freed if its recovery comes a moment later", recovery: buildRecoveryOrder({}), told: [] },
-])("a guest that stood still for another site and has no recovery at the start $when", async ({ recovery, told }) => {
+])("a guest that was paused for another site and has no recovery at the start $when", async ({ recovery, told }) => {
   writeFileSync(pathOf("superseded.json"), JSON.stringify({ by: "ada", reason: "fire" }));
   jest.useFakeTimers({ doNotFake: ["nextTick", "setImmediate", "performance", "hrtime"] });
   const runner = await startRunner();

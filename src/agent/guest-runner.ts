@@ -5,7 +5,7 @@
  * Invariants:
  * - An engine knows only disks that its QEMU has: while a QEMU lives, engines get the `qemu` and `disks` that it was
  *   started with, however the assignment has changed since. A QEMU that is started later gets those of its engine.
- * - No engine is told of a QEMU whose disks are still coming back from another site.
+ * - No engine is given a QEMU while a failback is still copying its disks.
  */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -46,8 +46,8 @@ import { SiteFailover } from "./site-failover.ts";
 export type SwitchoverAnswer = { readonly accepted: boolean; readonly message: string };
 
 const LEFT_HELD =
-  "the guest's pair is gone while its output is held: it runs on, but nothing of it can be seen; " +
-  "protect it again, or delete its VirtualMachineInstance; to end protection in order delete the ProtectedVM";
+  "the VM's GuestPair is gone while its output is buffered, so the VM runs but is unreachable; " +
+  "protect it again, or delete its VirtualMachineInstance; to end protection cleanly, delete the ProtectedVM";
 
 const ADOPT_RETRY_MS = 1_000;
 
@@ -62,7 +62,7 @@ export class GuestRunner {
   readonly #supervisor: EngineSupervisor;
   readonly #sites: SiteFailover;
   #isImpaired = false;
-  /** The share of the links that the engine was last told. */
+  /** The link share last sent to the engine. */
   #linkShare: number | undefined;
   #quorum: readonly Endpoint[];
   readonly #switchovers = new SwitchoverRequests();
@@ -146,7 +146,7 @@ export class GuestRunner {
     return this.#assignment;
   }
 
-  /** Adopts what runs, then starts the engine, unless the guest was shut down from inside. */
+  /** Adopts a running QEMU, then starts the engine, unless the guest was shut down from inside. */
   async start(): Promise<void> {
     while (!(await this.#supply.adopt())) {
       await sleep(ADOPT_RETRY_MS);
@@ -160,7 +160,7 @@ export class GuestRunner {
     await this.#supervisor.start();
   }
 
-  /** Whether the guest is to run on unprotected; see replication/core/assignment.ts. */
+  /** True if the guest is to continue unprotected; see replication/core/assignment.ts. */
   get #isReleasing(): boolean {
     return this.#assignment.isReleasing === true;
   }
@@ -172,7 +172,7 @@ export class GuestRunner {
     } else if (this.#supervisor.state === "released") {
       this.#supervisor.startReleased();
     } else if (this.#supervisor.engine !== undefined) {
-      this.restartEngine(this.#assignment); // An engine does not forget that it was asked.
+      this.restartEngine(this.#assignment); // A release request cannot be withdrawn from an engine.
     }
   }
 
@@ -184,13 +184,13 @@ export class GuestRunner {
     }
   }
 
-  /** Whether this node has what a guest needs, as far as the agent can see. */
+  /** Notifies the engine whether this node is impaired. */
   setHealth(isImpaired: boolean): void {
     this.#isImpaired = isImpaired;
     this.#send({ tag: "health", isImpaired });
   }
 
-  /** What the engine may put on the links, in bytes a second; undefined: as much as they carry. */
+  /** Sets the engine's bandwidth limit; undefined means unlimited. */
   setLinkShare(bytesPerSecond: number | undefined): void {
     if (isOtherShare(this.#linkShare, bytesPerSecond)) {
       this.#linkShare = bytesPerSecond;
@@ -198,30 +198,30 @@ export class GuestRunner {
     }
   }
 
-  /** Whether the guest changes more than its share of the links carries. */
+  /** True while the guest is throttled to its link share. */
   get isLimitedToShare(): boolean {
     return this.#supervisor.report?.linkShare?.isHeldTo === true;
   }
 
-  /** A person makes this side the owner. False when no engine is there to ask for it. */
+  /** Manual override that makes this side the owner. Returns false if no engine or migrator is there to request it. */
   force(override: OverrideOrder): boolean {
-    this.#log.warn({ override }, "a person makes this side the owner of the guest");
+    this.#log.warn({ override }, "a manual override makes this replica the owner of the VM");
     this.#send({ tag: "force", override });
     this.#migration.force(override);
     return this.#supervisor.engine !== undefined || this.#supervisor.state === "migrating";
   }
 
-  /** The other quorum of the guest is to be in force. */
+  /** Switches the guest's active quorum. */
   moveQuorum(to: QuorumSeat): void {
     this.#send({ tag: "moveQuorum", to });
   }
 
-  /** Kills the guest's QEMU as a fault would: whatever follows is the engine's affair. False when there is none. */
+  /** Kills the guest's QEMU to simulate a fault, to which the engine reacts. Returns false if there is no QEMU. */
   failGuest(): boolean {
     return this.#supply.fail();
   }
 
-  /** Starts a guest that had shut itself down. Without effect on any other. */
+  /** Starts a guest that had shut itself down. Refused in any other state. */
   startEnded(): SwitchoverAnswer {
     if (this.#supervisor.state !== "ended") {
       return { accepted: false, message: `${this.#guest} has not shut itself down; there is nothing to start` };
@@ -234,7 +234,7 @@ export class GuestRunner {
     this.#supervisor.rejoin(peer);
   }
 
-  /** Takes a changed contract or detection time over into the running engine. */
+  /** Applies changed settings to the running engine. */
   retune(assignment: GuestAssignment): void {
     this.#assignment = assignment;
     const { mode, checkpoint, failover, fullResync, verify, recovery } = assignment;
@@ -242,7 +242,9 @@ export class GuestRunner {
     this.#followMigration();
   }
 
-  /** Starts the engine once the migration lets it. An engine that has no guest makes room for a migration that is ordered late. */
+  /**
+   * Starts the engine once the migration allows it. An engine without a guest is stopped if a migration is ordered later.
+   */
   #followMigration(): void {
     const hasGuest = this.#supply.found !== undefined && this.#supervisor.report?.role !== "standby";
     if (this.#supervisor.state === "migrating") {
@@ -260,12 +262,12 @@ export class GuestRunner {
     this.#sites.setOtherSite(site);
   }
 
-  /** What the engine has to do for recovery points of the guest's group. */
+  /** Sends the engine a step of a consistency group's recovery point. */
   cutWithGroup(step: GroupCutStep): void {
     this.#send({ tag: "groupCut", step });
   }
 
-  /** Takes an assignment over that waits for the next start of QEMU. An engine that has no QEMU yet makes room for another. */
+  /** Applies an assignment that takes effect at QEMU's next start. An engine that has no QEMU yet is replaced. */
   awaitNextStart(assignment: GuestAssignment): void {
     this.retune(assignment);
     // A takeover has to end on the disks that hold the guest's copy.
@@ -274,19 +276,16 @@ export class GuestRunner {
       this.restartEngine(assignment);
       return;
     }
-    this.#log.warn(
-      {},
-      "the changed disks or QEMU arguments take effect when this guest's QEMU is started the next time",
-    );
+    this.#log.warn({}, "the changed disks or QEMU arguments take effect at the next start of this VM's QEMU");
   }
 
-  /** Takes an assignment over that needs a new engine; QEMU runs on. */
+  /** Applies an assignment that needs a new engine. QEMU keeps running. */
   restartEngine(assignment: GuestAssignment): void {
     this.#assignment = assignment;
     this.#supervisor.restart();
   }
 
-  /** Asks the engine for a planned hand-over; resolves with what it says. */
+  /** Requests a switchover and resolves with the engine's response. */
   requestSwitchover(): Promise<SwitchoverAnswer> {
     if (this.#supervisor.engine === undefined) {
       return Promise.resolve({ accepted: false, message: `no engine runs for ${this.#guest}; see its status` });
@@ -295,10 +294,11 @@ export class GuestRunner {
   }
 
   /**
-   * The engine hands over if it can, and leaves. What it leaves running stays for the next agent to adopt, a guest whose memory takes
-   * longer to copy among it.
+   * Stops the engine, with a switchover if possible. A QEMU that keeps running, for example because its memory takes
+   * too long to copy, is adopted by the next agent.
    *
-   * If a successor waits, the guest stays here: after a hand-over its next copy would have to wait for a new QEMU on this node.
+   * If a successor is waiting, the guest stays here: after a switchover, the resync would have to wait for a new QEMU
+   * on this node.
    */
   stop(timeoutMs: number, hasSuccessor = false): Promise<void> {
     const stays = hasSuccessor && this.#supervisor.report?.state === "protected";
@@ -311,8 +311,8 @@ export class GuestRunner {
   }
 
   /**
-   * This node has nothing to do with the guest any more: hand over if possible, then no engine and no QEMU. A QEMU that others
-   * started stays as it is: it is theirs to end, and the pair may only have been out of sight.
+   * Removes the guest from this node: switches over if possible, then stops the engine and QEMU. A QEMU in a pod is
+   * left alone, because it belongs to the pod's owner and the GuestPair may be only temporarily invisible.
    */
   async remove(timeoutMs: number): Promise<void> {
     const { ownsGuests } = this.#options.launcher;
@@ -345,7 +345,7 @@ export class GuestRunner {
     this.#supervisor.checkEngine();
   }
 
-  /** What the engine told last; undefined while none runs, and until it has reported. */
+  /** The engine's latest report and totals; undefined until a running engine has reported. */
   get engineView(): EngineView | undefined {
     const { pid, totals } = this.#supervisor.engine ?? {};
     const report = this.#supervisor.report;
@@ -464,11 +464,11 @@ export class GuestRunner {
         this.#switchovers.noteAnswer(message.requestId, message);
         break;
       case "exiting":
-        this.#log.info({ reason: message.reason, says: message.message }, "the engine leaves");
+        this.#log.info({ reason: message.reason, says: message.message }, "the engine is exiting");
         break;
       default:
-        // An engine of another build than the agent's, in the moment of an upgrade: nothing to obey.
-        this.#log.error({ message: message satisfies never }, "the engine said what this agent does not know");
+        // Ignored: during an upgrade the engine may be from another build.
+        this.#log.error({ message: message satisfies never }, "unknown message from the engine");
     }
   }
 

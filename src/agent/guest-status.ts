@@ -20,18 +20,18 @@ export type GuestStatus = {
   readonly qemu: FoundGuest | null;
   /** The assignment asks for other disks or QEMU arguments than the running QEMU has; it gets them at its next start. */
   readonly changePending: boolean;
-  /** The shape of a QEMU that others are to start, for as long as it is waited for. */
+  /** The shape of the QEMU pod that the agent is waiting for. */
   readonly wantedShape: GuestShape | null;
-  /** What went wrong last, as a sentence; cleared by the next engine that lives. */
+  /** The last error message; cleared when an engine reports. */
   readonly trouble: string | null;
-  /** Null while no engine runs: an old report is no news. */
+  /** Null while no engine runs, rather than stale. */
   readonly report: EngineReport | null;
   /** Set while the assignment orders a migration. */
   readonly migration?: MigrationReport | undefined;
   /** Round trips on the links to the peer in the last minute. The agent measures and adds them. */
   readonly roundTrips?:
     readonly { readonly link: string; readonly p50Ms: number; readonly p99Ms: number }[] | undefined;
-  /** What the guest's engine puts on the links. The agent adds it. */
+  /** The engine's replication traffic. The agent adds it. */
   readonly traffic?: GuestTraffic | undefined;
   /** The report of the courier that sends the guest's recovery points from here. The agent adds it. */
   readonly recovery?: CourierReport | undefined;

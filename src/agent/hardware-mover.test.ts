@@ -35,7 +35,7 @@ test.each([
   expect(asked).toEqual(expected);
 });
 
-test("a host that a guest has fled from calls itself unsound for six hours after its prediction", async () => {
+test("an evacuated host reports itself as unhealthy for six hours after its failure prediction", async () => {
   const hardware = { faults: [{ part: "temperature/cpu", predictsLoss: true } as HardwareFault] };
   const report = { role: "primary", conditions: [{ type: "InSync", status: "True" }] };
   const runner = {
@@ -56,7 +56,7 @@ test("a host that a guest has fled from calls itself unsound for six hours after
   expect(heartbeats.isOwnHardwareSound).toBe(true);
 });
 
-test("a ping says whether the hardware is sound, and one of an earlier release never does", () => {
+test("a ping says whether the hardware is healthy, and one of an earlier release never does", () => {
   const sequences = [markSequence(7, true), markSequence(0xffff_ffff, true), markSequence(0xffff_ffff, false), 7];
   expect(sequences.map(isHardwareSound)).toEqual([true, true, false, false]);
   expect(Math.max(...sequences)).toBe(0xffff_ffff);

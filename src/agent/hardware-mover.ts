@@ -1,4 +1,6 @@
-/** Tells the peers whether this node's hardware is sound and, where the agent is to, hands guests over while it is not. */
+/**
+ * Hardware evacuation: advertises this node's hardware health to peers and, if enabled, moves guests away while it is bad.
+ */
 import { isTrue } from "../api/conditions.ts";
 import { NO_RETURN_MS } from "../cluster/core/faults/hardware-faults.ts";
 import { chooseGuestToMove } from "../monitoring/hardware/core/hardware-hand-over.ts";
@@ -21,7 +23,7 @@ const CHECK_MS = 5_000;
 export class HardwareMover {
   readonly #options: HardwareMoverOptions;
   readonly #askedAtMs = new Map<string, number>();
-  /** Set when a guest flees, and put off while the prediction lasts. */
+  /** Set when a guest is evacuated, and extended while the prediction lasts. */
   #unsoundUntilMs = -Infinity;
   #timer: NodeJS.Timeout | undefined;
 
@@ -66,7 +68,7 @@ export class HardwareMover {
     );
     if (guest !== undefined) {
       this.#askedAtMs.set(guest, nowMs);
-      log.warn({ guest, part: fault.part }, "handing the guest over, for hardware of this node predicts a failure");
+      log.warn({ guest, part: fault.part }, "switching the VM over because this node's hardware predicts a failure");
       void this.#handOver(guest, nowMs);
     }
   }
@@ -74,7 +76,7 @@ export class HardwareMover {
   async #handOver(guest: string, nowMs: number): Promise<void> {
     const answer = await this.#options.runners.get(guest)?.requestSwitchover();
     if (answer?.accepted === false) {
-      this.#options.log.warn({ guest }, `the hand-over was refused: ${answer.message}`);
+      this.#options.log.warn({ guest }, `the switchover was refused: ${answer.message}`);
     } else {
       this.#unsoundUntilMs = nowMs + NO_RETURN_MS;
     }

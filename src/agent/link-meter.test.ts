@@ -3,11 +3,11 @@ import { LinkMeter } from "./link-meter.ts";
 
 const MIB = 2 ** 20;
 
-test("a rate is that of the last ten seconds, and the peak that of a moment of all guests together", () => {
+test("a rate covers the last ten seconds, and the peak is the highest momentary sum of all guests", () => {
   const meter = new LinkMeter();
   meter.note("web", 0, 0);
   expect(meter.read("web")).toBeUndefined();
-  // A first copy, and quiet after it; a neighbour sends along.
+  // An initial copy followed by idle time, while another guest also sends.
   meter.note("db", 0, 200);
   meter.note("web", 500 * MIB, 1_000);
   meter.note("db", 100 * MIB, 1_200);
@@ -18,14 +18,14 @@ test("a rate is that of the last ten seconds, and the peak that of a moment of a
   expect(meter.read("db")?.bytesPerSecond).toBe(100 * MIB);
 });
 
-test("a new engine counts from its start, one without news reports rarely, and one that ended is forgotten", () => {
+test("a new engine counts from its start, an idle one reports rarely, and one that ended is forgotten", () => {
   const meter = new LinkMeter();
   meter.note("web", 90 * MIB, 0);
   meter.note("web", 1 * MIB, 1_000);
   expect(meter.read("web")).toBeUndefined();
   meter.note("web", 13 * MIB, 13_000);
   expect(meter.read("web")?.bytesPerSecond).toBe(MIB);
-  meter.note("web", 14 * MIB, 13_100); // Too soon to say anything.
+  meter.note("web", 14 * MIB, 13_100); // Too soon for a new sample.
   expect(meter.read("web")?.bytesPerSecond).toBe(MIB);
   meter.forget("web");
   expect(meter.read("web")).toBeUndefined();

@@ -1,6 +1,6 @@
 /**
- * What the engines of this node put on its links: each guest's rate over the last ten seconds, and the most that all of them sent
- * together within a moment, which is the least that the links can carry. From the counters of their reports.
+ * Replication traffic meter, fed by the counters in engine reports. It tracks each guest's rate over the last ten
+ * seconds, and the node's peak total rate, which is a lower bound of the link capacity.
  */
 export type GuestTraffic = { readonly bytesPerSecond: number; readonly nodePeakBytesPerSecond: number };
 
@@ -8,7 +8,7 @@ type Sample = { readonly sentBytes: number; readonly atMs: number };
 type Guest = { samples: readonly Sample[]; momentary: number };
 
 const WINDOW_MS = 10_000;
-/** Reports that follow one another more closely say little of a rate. */
+/** Samples that are closer together give no meaningful rate. */
 const MOMENT_MS = 500;
 
 export class LinkMeter {
@@ -29,7 +29,7 @@ export class LinkMeter {
     known.momentary = rateOf(last, { sentBytes, atMs });
     known.samples = [...known.samples.filter((sample) => atMs - sample.atMs <= WINDOW_MS), { sentBytes, atMs }];
     if (known.samples.length === 1) {
-      known.samples = [last, ...known.samples]; // An engine without news reports every few seconds.
+      known.samples = [last, ...known.samples]; // An idle engine reports only every few seconds.
     }
     this.#peak = Math.max(this.#peak, this.#sumOf(atMs));
   }
@@ -47,7 +47,7 @@ export class LinkMeter {
       : { bytesPerSecond: rateOf(first, last), nodePeakBytesPerSecond: this.#peak };
   }
 
-  /** What the guest needs: its rate of the last ten seconds, or of the last moment if that is more. */
+  /** The guest's bandwidth demand: the higher of its ten-second rate and its latest rate. */
   readNeed(guest: string): number {
     return Math.max(this.read(guest)?.bytesPerSecond ?? 0, this.#guests.get(guest)?.momentary ?? 0);
   }

@@ -4,14 +4,14 @@
  *   GET  /healthz                    200 while the agent runs
  *   GET  /metrics                    Prometheus text
  *   GET  /status                     JSON: the node, its guests with their last reports, its links
- *   GET  /figures?guests=A,B         JSON: the figures of every layer below these guests (node-stats.ts); 400 for a bad list
- *   POST /guests/NAME/switchover     planned hand-over; 202 accepted, 409 refused with the reason, 404 no such guest
+ *   GET  /figures?guests=A,B         JSON: the stats of every layer below these guests (node-stats.ts); 400 for a bad list
+ *   POST /guests/NAME/switchover     planned switchover; 202 accepted, 409 refused with the reason, 404 no such guest
  *   POST /guests/NAME/start          starts a guest that shut itself down; 202, 409 when it has not
  *   POST /guests/NAME/force-owner?reason=TEXT    makes this replica the owner, and overwrites the other one; 202, 400, 409
  *
  * Nothing listens without authentication. The unix socket RUN/agent.sock belongs to the agent's user and has mode 0600:
  * whoever may open it may already do everything. Over TCP there is only mutual TLS, TLS 1.3, certificates of Twinrun's
- * CA that may read figures (no other node's), and only what cannot change anything (GET). The operator may read /figures, and
+ * CA that may read metrics (no other node's), and only read-only requests (GET). The operator may read /figures, and
  * nothing else.
  */
 import { chmodSync, rmSync } from "node:fs";
@@ -28,7 +28,7 @@ import { type Log } from "../platform/telemetry/log.ts";
 import { type GuestRunner } from "./guest-runner.ts";
 import { type Endpoint } from "../lib/endpoint.ts";
 
-/** What the endpoint shows and presses. */
+/** The agent's operations that the endpoint exposes. */
 export interface NodeControl {
   writeMetrics(): string;
   readStatus(): unknown;
@@ -39,12 +39,12 @@ export interface NodeControl {
 
 type Answer = { readonly code: number; readonly type: string; readonly body: string };
 
-/** What the other end of a connection may do. */
-type Access = "change" | "read" | "figures";
+/** A client's permissions. */
+type Access = "change" | "read" | "stats";
 
 const GUESTS_MAX = 1_024;
 const GUEST_NAME = /^[-a-z0-9.]{1,63}$/;
-/** Room for the longest list of guests, with its commas escaped, and for the usual headers. */
+/** Space for the longest list of guests, with its commas escaped, and for the usual headers. */
 const HEADER_BYTES_MAX = GUESTS_MAX * (63 + "%2C".length) + 16 * 1024;
 const REASON_LENGTH_MAX = 512;
 const TIMEOUT_MS = 15_000;
@@ -60,7 +60,7 @@ export class LocalEndpoint {
     this.#log = log;
   }
 
-  /** The caller has made sure that no other agent lives: a file that is in the way is a dead one's. */
+  /** The caller holds the agent lock, so an existing socket file is stale. */
   async listenLocally(path: string): Promise<void> {
     rmSync(path, { force: true });
     const server = createServer(
@@ -82,7 +82,7 @@ export class LocalEndpoint {
     const readers = new WeakSet<Socket>();
     const server = createSecureServer(
       { ...credentials.material(), requestCert: true, rejectUnauthorized: true, maxHeaderSize: HEADER_BYTES_MAX },
-      this.#listener((socket) => (readers.has(socket) ? "read" : "figures")),
+      this.#listener((socket) => (readers.has(socket) ? "read" : "stats")),
     );
     admitPeers(server, CONNECTIONS_MAX, (socket) => {
       if (mayReadFigures(socket, credentials.identity) && credentials.enforceRevocations(socket) === undefined) {
@@ -126,7 +126,7 @@ export class LocalEndpoint {
         .then(() => this.#answer(request, accessOf(request.socket)))
         .catch((error: unknown) => {
           this.#log.error({ error, path: request.url }, "cannot answer a request");
-          return say(500, "the agent failed to answer; its log says why");
+          return say(500, "internal error; see the agent's log");
         })
         .then((answer) => {
           write(response, answer);
@@ -137,7 +137,7 @@ export class LocalEndpoint {
 
   #answer({ method = "", url = "" }: IncomingMessage, access: Access): Promise<Answer> {
     const path = url.split("?", 1)[0] ?? "";
-    if (access === "figures" && path !== "/figures") {
+    if (access === "stats" && path !== "/figures") {
       return Promise.resolve(say(403, "the operator may read /figures only; use a monitor's certificate"));
     }
     const action = /^\/guests\/([-a-z0-9.]{1,63})\/(switchover|start|force-owner)$/.exec(path);
@@ -152,12 +152,12 @@ export class LocalEndpoint {
 
   #answerReading(method: string, path: string, query: string): Promise<Answer> {
     if (method !== "GET" && method !== "HEAD") {
-      return Promise.resolve(say(405, `${path} is only to be read: use GET`));
+      return Promise.resolve(say(405, `${path} is read-only: use GET`));
     }
     return path === "/figures" ? this.#readFigures(query) : Promise.resolve(this.#read(path));
   }
 
-  /** Without `guests`, the answer has the figures of the node alone. */
+  /** Without `guests`, the response has only the node's stats. */
   async #readFigures(query: string): Promise<Answer> {
     const lists = new URLSearchParams(query).getAll("guests");
     const guests = lists.flatMap((list) => (list === "" ? [] : list.split(",")));
@@ -168,7 +168,7 @@ export class LocalEndpoint {
     if (badAt !== -1) {
       return say(
         400,
-        `guests: name ${badAt + 1} must be 1 to 63 small letters, digits, dots or hyphens, as in guests=web,db`,
+        `guests: name ${badAt + 1} must be 1 to 63 lower-case letters, digits, dots or hyphens, as in guests=web,db`,
       );
     }
     return {
@@ -181,7 +181,7 @@ export class LocalEndpoint {
   async #press(guest: string, verb: string, query: string): Promise<Answer> {
     const runner = this.#control.findGuest(guest);
     if (runner === undefined) {
-      return say(404, `no guest ${guest} is assigned to this node`);
+      return say(404, `no VM ${guest} is assigned to this node`);
     }
     if (verb === "force-owner") {
       return forceOwner(runner, new URLSearchParams(query).get("reason")?.trim() ?? "");
@@ -205,7 +205,7 @@ export class LocalEndpoint {
       default:
         return say(
           404,
-          "there is /healthz, /metrics, /status, /figures and POST /guests/NAME/switchover, /start or /force-owner",
+          "the routes are /healthz, /metrics, /status, /figures and POST /guests/NAME/switchover, /start or /force-owner",
         );
     }
   }
@@ -229,9 +229,9 @@ function isOperator(socket: TLSSocket): boolean {
 
 function refuseAction(method: string, mayChange: boolean): Answer | undefined {
   if (method !== "POST") {
-    return say(405, "this is to be pressed, not read: use POST");
+    return say(405, "this route performs an action: use POST");
   }
-  return mayChange ? undefined : say(403, "over the network there is only reading; use the unix socket on the host");
+  return mayChange ? undefined : say(403, "network access is read-only; use the unix socket on the host");
 }
 
 function say(code: number, message: string): Answer {

@@ -1,10 +1,9 @@
 /**
- * Heartbeats with the agents of the peer nodes, over every replication link any guest uses: what `links` in the status
- * and twinrun_node_link_* show.
+ * Heartbeats between node agents, over every replication link in use. They feed `links` in the status and twinrun_node_link_*.
  *
- * Of two nodes the one whose name sorts first dials, the other listens; both ask and answer on the one connection per
- * link. One heartbeat a second and link costs next to nothing and finds a silent link in 3 s, soon enough for people
- * and alerts; engines, who decide, have their own and faster ones.
+ * The node whose name sorts first connects, and the other listens. Both send pings on the single connection of each
+ * link. One heartbeat per second and link is nearly free and detects a silent link in 3 s, which is enough for status
+ * and alerts. Failover decisions use the engines' own, faster heartbeats.
  */
 import { messageOf } from "../lib/failure.ts";
 import {
@@ -30,7 +29,7 @@ export type PeerLinkStatus = {
   readonly link: string;
   readonly alive: boolean;
   readonly rtt: DurationFigures;
-  /** Why the link is not alive, as a sentence, where that is known. */
+  /** The reason why the link is down, if known. */
   readonly problem: string | null;
 };
 
@@ -51,7 +50,7 @@ type Connection = FrameConnection<Heartbeat>;
 
 const keyOf = (peer: string, { localHost, peerHost }: Link): string => `${peer} ${localHost} ${peerHost}`;
 
-/** One link to one peer, with the connection it has at the moment. */
+/** One link to one peer, with its current connection. */
 class PeerLink {
   readonly peer: string;
   readonly link: Link;
@@ -77,9 +76,9 @@ class PeerLink {
 }
 
 export class NodeHeartbeats {
-  /** Told to every peer with every heartbeat. */
+  /** Sent to every peer with every heartbeat. */
   ownUplinksUp = true;
-  /** Told to every peer with every ping. */
+  /** Sent to every peer with every ping. */
   isOwnHardwareSound = false;
 
   readonly #options: NodeHeartbeatsOptions;
@@ -100,7 +99,7 @@ export class NodeHeartbeats {
     this.#timer.unref();
   }
 
-  /** Takes over whom there is to talk to. Links that stay are not disturbed. */
+  /** Updates the set of peers and links. Unchanged links stay connected. */
   setPeers(assignments: readonly GuestAssignment[]): void {
     const wanted = new Map<string, PeerLink>();
     for (const { peerNode, links } of assignments) {
@@ -160,7 +159,7 @@ export class NodeHeartbeats {
     }));
   }
 
-  /** What the peer's agent says of its own uplinks; undefined while no link to it is alive. */
+  /** The uplink state that the peer reports; undefined while no link to it is alive. */
   readPeerUplinks(peer: string): boolean | undefined {
     const nowMs = monotonicMs();
     const alive = [...this.#links.values()].filter((each) => each.peer === peer && each.isAlive(nowMs));
@@ -168,7 +167,7 @@ export class NodeHeartbeats {
     return newest?.peerUplinksUp;
   }
 
-  /** Whether the peer's agent is heard, and says on every link that its uplinks work and its hardware predicts no failure. */
+  /** True if the peer is reachable, and reports healthy uplinks and hardware on every live link. */
   isPeerSound(peer: string): boolean {
     const nowMs = monotonicMs();
     const alive = [...this.#links.values()].filter((each) => each.peer === peer && each.isAlive(nowMs));
@@ -209,7 +208,7 @@ export class NodeHeartbeats {
     );
   }
 
-  /** Listens anew when the set of own addresses has changed. */
+  /** Reopens the listener when the set of local addresses has changed. */
   #listen(): void {
     const { node, port, credentials, log } = this.#options;
     const listening = [...this.#links.values()].filter(({ peer }) => node > peer);
@@ -236,7 +235,7 @@ export class NodeHeartbeats {
             this.#welcome(connection, host);
           },
           onProblem: (failure) => {
-            log.debug({ error: failure }, "turned a heartbeat connection away");
+            log.debug({ error: failure }, "rejected a heartbeat connection");
           },
         });
       })
@@ -324,7 +323,7 @@ export class NodeHeartbeats {
     ]);
   }
 
-  /** Every attempt on a dead link fails alike: only news is logged. */
+  /** Every attempt on a dead link fails in the same way, so only changes are logged. */
   #note(peerLink: PeerLink, failure: NetFailure): void {
     peerLink.problem = failure.message;
     if (peerLink.problemCode !== failure.detail.code) {
@@ -337,7 +336,7 @@ export class NodeHeartbeats {
   }
 }
 
-/** A host that lives ends the connections of a process that died; one that died ends none. */
+/** A live host resets the connections of a dead process; a dead host does not. */
 function wasClosedByPeer(reason: ClosedReason): boolean {
   if (reason.tag !== "failed") {
     return reason.tag === "closedByPeer";

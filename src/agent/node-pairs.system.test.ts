@@ -10,7 +10,7 @@ import { silentLog } from "../platform/telemetry/log.ts";
 import { NodePairs, type NodePairsOptions, type PairControl } from "./node-pairs.ts";
 import { encodeMacAddresses } from "../api/mac-addresses.ts";
 
-test("a side that rests hears what its peer reports, and filters the VM's address until it is the primary", async () => {
+test("a shut-down side receives its peer's reports, and filters the VM's address until it is the primary", async () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-pairs-"));
   const peer = buildReportedSide("node-a", buildReport({ role: "primary", state: "alone" }));
   const own = { ...buildReportedSide("node-b", buildReport()), role: "ended" };

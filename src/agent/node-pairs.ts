@@ -1,10 +1,10 @@
 /**
- * The GuestPairs of one node, put together: followed in the cluster, made into assignments and wishes, and reported on.
+ * GuestPair integration of one node: watches the pairs, derives assignments and role requests, and writes their status.
  *
  *   API server --reflector--> PairAssignmentSource --assignments--> Agent --status, transitions--> PairReporter --> API server
- *                                              \--wishes--> PairRequests --switchover, failover--> Agent
+ *                                              \--requests--> PairRequests --switchover, failover--> Agent
  *
- * The agent is made with the source and the rest needs the agent, so {@link NodePairs.attach} comes in between, before the agent
+ * The agent is created with the source and the rest needs the agent, so {@link NodePairs.attach} is called before the agent
  * starts.
  */
 import { rmSync, writeFileSync } from "node:fs";
@@ -39,7 +39,7 @@ export type NodePairsOptions = {
   readonly log: Log;
 };
 
-/** What is needed of the agent. */
+/** The agent's operations that this module uses. */
 export interface PairControl extends WishControl {
   findGuest(guest: string): (WishedGuest & Pick<GuestRunner, "rejoin">) | undefined;
   readGuest(guest: string): GuestStatus | undefined;
@@ -49,7 +49,7 @@ export interface PairControl extends WishControl {
 type PairAsRead = KubeObject & {
   readonly spec?: { readonly guest?: string } | undefined;
   readonly status?: { readonly sides?: readonly SideStatus[] } | undefined;
-  /** The peer's report, kept only while this node's side rests. */
+  /** The peer's report, kept only while this node's side is shut down. */
   readonly peerOfResting?: PeerWord | undefined;
 };
 
@@ -91,7 +91,10 @@ export class NodePairs {
         cluster.applyStatus(object, fieldManager, { force: true, timeoutMs: WRITE_TIMEOUT_MS }),
       onBlocksRollback: (isBlocking) => {
         if (isBlocking) {
-          log.warn({}, "a guest's other side is of the first release and its protocol: this agent asks to be replaced");
+          log.warn(
+            {},
+            "a VM's other replica uses the first release's protocol: this agent becomes unready so that it is replaced",
+          );
         }
         this.#setUnready(isBlocking);
       },
@@ -119,7 +122,7 @@ export class NodePairs {
     };
   }
 
-  /** To be called when the status of a guest may read differently. */
+  /** To be called when the status of a guest may have changed. */
   guestChanged(guest: string): void {
     this.#updateFilter();
     this.#wishes?.guestChanged(guest);
@@ -145,13 +148,13 @@ export class NodePairs {
         rmSync(unreadyPath, { force: true });
       }
     } catch (error) {
-      log.error({ error }, "the agent cannot change its readiness; if a rollback does not go on, delete this pod");
+      log.error({ error }, "the agent cannot change its readiness; if a rollback is stuck, delete this pod");
     }
   }
 }
 
 class ReflectedPairs implements PairWatch {
-  /** Called after every change, for each guest whose side here rests. */
+  /** Called after every change, for each guest whose local side is shut down. */
   onPeerOfResting: (guest: string, peer: PeerWord) => void = () => undefined;
   readonly #reflector: Reflector<PairAsRead>;
   readonly #node: string;

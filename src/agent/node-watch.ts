@@ -1,9 +1,9 @@
 /**
- * What the agent looks at again and again for all guests of its node, and what follows for them:
+ * Periodic node-wide checks:
  *
- * - uplinks, over which clients reach the guests. Where one is down, a guest goes to a peer whose uplinks work.
- * - peers: one that is not heard any more is a fault of every guest that has its other side there.
- * - the links to the peers, which the guests of a node share.
+ * - Uplinks: while one is down, guests switch over to peers whose uplinks work.
+ * - Peers: a silent peer is a fault of every guest whose other side is there.
+ * - Replication links: their bandwidth is divided among the node's guests.
  */
 import { isTrue } from "../api/conditions.ts";
 import { type FaultEvent } from "../cluster/core/faults/fault-log.ts";
@@ -22,11 +22,11 @@ import { readUplinks, type UplinkStatus } from "./uplinks.ts";
 
 export type NodeWatchOptions = {
   readonly node: string;
-  /** The uplinks that are looked at while no assignment names any. */
+  /** The default uplinks, used while no assignment names any. */
   readonly uplinks: readonly string[];
-  /** The runners of the node's guests, by guest; others come and go. */
+  /** A live view of the node's runners, by guest. */
   readonly runners: ReadonlyMap<string, GuestRunner>;
-  /** Undefined where agents do not talk to one another: then nothing is known of the peers. */
+  /** Undefined if heartbeats are disabled; the peers' state is then unknown. */
   readonly heartbeats: NodeHeartbeats | undefined;
   readonly faults: FaultRecorder;
   readonly meter: LinkMeter;
@@ -45,7 +45,7 @@ export class NodeWatch {
   #uplinkWatch: UplinkWatch = [];
   #peerWatch: PeerWatch = [];
   #peersCheckedAtMs = 0;
-  /** When a hand-over was asked for on account of an uplink, by guest. */
+  /** Time of the last switchover request because of an uplink, by guest. */
   readonly #askedAtMs = new Map<string, number>();
 
   constructor(options: NodeWatchOptions) {
@@ -69,17 +69,17 @@ export class NodeWatch {
     this.#timers.forEach(clearInterval);
   }
 
-  /** The state of the uplinks when they were looked at last. */
+  /** The state of the uplinks at the last check. */
   get uplinks(): readonly UplinkStatus[] {
     return this.#uplinks;
   }
 
-  /** Whether guests of this node lack something that they need. */
+  /** True while an uplink is down. */
   get isImpaired(): boolean {
     return this.#uplinkDownAtMs !== undefined;
   }
 
-  /** The uplinks that assignments name count more than those of the agent's configuration. */
+  /** The uplinks that assignments name override those of the agent's configuration. */
   listUplinks(): readonly string[] {
     const assigned = [...this.#options.runners.values()].flatMap(({ assignment }) => assignment.uplinks ?? []);
     return assigned.length === 0 ? this.#options.uplinks : [...new Set(assigned)];
@@ -89,7 +89,7 @@ export class NodeWatch {
     this.#timers.push(setInterval(check, everyMs));
   }
 
-  /** Notes an event for every guest that it concerns. */
+  /** Records an event for every guest that it concerns. */
   #noteFault(event: FaultEvent, concerns: (assignment: GuestAssignment) => boolean): void {
     for (const { assignment } of this.#options.runners.values()) {
       if (concerns(assignment)) {
@@ -104,7 +104,7 @@ export class NodeWatch {
     const isLate = nowMs - this.#peersCheckedAtMs > 2 * CHECK_PEERS_MS;
     this.#peersCheckedAtMs = nowMs;
     if (isLate) {
-      return; // This process stood still, and what peers sent meanwhile is yet to be read.
+      return; // This process was stalled, and has not yet read the heartbeats that arrived meanwhile.
     }
     const { watch, events } = stepPeers(this.#peerWatch, heartbeats?.listPeers() ?? [], { node, nowMs });
     this.#peerWatch = watch;
@@ -171,13 +171,13 @@ export class NodeWatch {
   #handOverForUplink(guest: string, nowMs: number): void {
     const { runners, log } = this.#options;
     this.#askedAtMs.set(guest, nowMs);
-    log.warn({ guest }, "handing the guest over, for clients reach it only through the peer");
+    log.warn({ guest }, "switching the VM over because clients can reach it only through the peer");
     void runners
       .get(guest)
       ?.requestSwitchover()
       .then(({ accepted, message }) => {
         if (!accepted) {
-          log.warn({ guest }, `the hand-over was refused: ${message}`);
+          log.warn({ guest }, `the switchover was refused: ${message}`);
         }
       });
   }

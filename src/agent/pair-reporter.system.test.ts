@@ -9,7 +9,7 @@ import { silentLog } from "../platform/telemetry/log.ts";
 import { type GuestStatus } from "./guest-status.ts";
 import { type AppliedStatus, PairReporter } from "./pair-reporter.ts";
 
-/** The API server as a test wants it. */
+/** A fake API server that the test controls. */
 class Server {
   readonly applied: AppliedStatus[] = [];
   isAway = false;
@@ -78,7 +78,7 @@ afterEach(() => {
   server = new Server();
 });
 
-test("news is written at once, once, by this node's own manager; nothing else is", async () => {
+test("only an actionable change is written immediately, once, under this node's field manager", async () => {
   server.say(buildReport());
   await until("it is written", () => server.applied.length > 0 || undefined);
   server.say(buildReport({ epoch: 50 }));
@@ -95,7 +95,7 @@ test("news is written at once, once, by this node's own manager; nothing else is
   });
 });
 
-test("what changes while a write is under way follows it", async () => {
+test("a change during a write is written afterwards", async () => {
   server.say(buildReport());
   server.say(buildReport({ state: "syncing" }));
   server.say(buildReport({ state: "alone" }));
@@ -122,7 +122,7 @@ test("through an outage only the newest is kept, and written when the server is 
   });
 });
 
-test("a takeover is told with its cause", async () => {
+test("a takeover is reported with its cause", async () => {
   const step = { role: "standby", term: 4, epoch: 41 } as const;
   server.reporter.noteTransition("web", {
     ...step,
@@ -154,14 +154,14 @@ test("a takeover is told with its cause", async () => {
   }
 });
 
-test("of a guest that is not assigned any more nothing is written", async () => {
+test("nothing is written for a guest that is no longer assigned", async () => {
   server.isAssigned = false;
   server.say(buildReport());
   await sleep(30);
   expect(server.attempts).toBe(0);
 });
 
-test("an agent that starts while the API server is away forgets nothing of what the one before it wrote", async () => {
+test("an agent that starts while the API server is down preserves what the previous agent wrote", async () => {
   server.say(buildReport());
   await until("it is written", () => server.applied.length > 0 || undefined);
   const written = server.applied[0]?.status.sides?.[0];

@@ -1,10 +1,10 @@
 /**
- * Writes what this agent knows of its guests into the status of their GuestPairs: its own item of `sides`, by server-side apply
- * under a field manager of its own, so that the peer's agent and this one never take anything from each other.
+ * GuestPair status writer. It writes this node's entry of `sides` by server-side apply under its own field manager, so
+ * that the two agents never overwrite each other.
  *
- * What is worth a write, and when, is decided in agent/core/side-status.ts. A write that fails is tried again with a growing pause,
- * always with what is true by then: nothing is queued, so an API server that comes back after an hour gets one write a guest.
- * What the CustomResourceDefinition of an earlier release does not know is left out (platform/kube/crd-compatibility.ts).
+ * agent/core/side-status.ts decides when to write. A failed write is retried with backoff and always with the current
+ * state. Nothing is queued, so after an hour's outage the API server gets one write per guest. Fields unknown to the
+ * CRD of an earlier release are omitted (platform/kube/crd-compatibility.ts).
  */
 import { type GuestPairStatus } from "../api/guest-pair.ts";
 import { type PairObject } from "./core/pair-assignment.ts";
@@ -36,17 +36,17 @@ export type PairReporterOptions = {
   readonly readFaults: (guest: string) => SideView["faults"];
   /** Rejects if the status was not written. */
   readonly applyStatus: (object: AppliedStatus, fieldManager: string) => Promise<unknown>;
-  /** Whether {@link readWritten} can know. Until then nothing is written: it would forget term, primary and takeovers. */
+  /** True once {@link readWritten} has data. An earlier write would lose the term, primary and takeovers. */
   readonly isListed: () => boolean;
-  /** What an agent of this node wrote before this one started. */
+  /** Returns the status that this node's previous agent wrote. */
   readonly readWritten: (object: PairObject) => SideStatus | undefined;
-  /** Told whenever it changes whether this agent blocks a rollback (agent/core/rollback.ts); at first it does not. */
+  /** Called when this agent starts or stops blocking a rollback (agent/core/rollback.ts). Initially it does not block. */
   readonly onBlocksRollback: (isBlocking: boolean) => void;
   readonly log: Log;
 };
 
 const RETRY_FIRST_MS = 500;
-/** An API server that is back hears of its guests before it gives their nodes up for silent. */
+/** Short enough that, after an API server outage, the status is updated before the node is considered silent. */
 const RETRY_LAST_MS = 5_000;
 
 type Reported = {
@@ -86,7 +86,7 @@ export class PairReporter {
     }
   }
 
-  /** To be called when the status of a guest may read differently. */
+  /** To be called when the status of a guest may have changed. */
   guestChanged(guest: string): void {
     const status = this.#options.readGuest(guest);
     const object = this.#options.readObject(guest);
@@ -115,7 +115,7 @@ export class PairReporter {
   #lookAtRollback(): void {
     const { readGuest, onBlocksRollback } = this.#options;
     const isProtocolTaken = this.#isProtocolTaken;
-    // Every report of every guest comes by here, so all guests are read only in a rollback.
+    // This runs for every report, so all guests are read only during a rollback.
     const guests = isProtocolTaken ? [] : [...this.#guests.keys()];
     const reports = guests.flatMap((guest) => readGuest(guest)?.report ?? []);
     const isBlocking = blocksRollback({ protocol: PROTOCOL_VERSION, isProtocolTaken, reports });
@@ -142,7 +142,7 @@ export class PairReporter {
     };
     const side = planSideStatus(view, reported.written, new Date().toISOString());
     const nowMs = monotonicMs();
-    // Looked at again with the engine's next report at the latest, a second later.
+    // Rechecked with the engine's next report at the latest, a second later.
     reported.passingSinceMs = isPassing(side) ? (reported.passingSinceMs ?? nowMs) : undefined;
     const decision = decideWrite(side, reported.written, {
       sinceMs: nowMs - reported.writtenAtMs,
@@ -173,7 +173,7 @@ export class PairReporter {
       reported.takeoversCount -= takeoversCount;
       reported.retryMs = RETRY_FIRST_MS;
     } catch (error) {
-      // At most every 5 s in the end, and it says what is wrong with an API server or with our rights.
+      // The backoff limits this to once in 5 s, and it reveals API server and permission errors.
       log.warn({ error, guest }, "the status was not written; trying again later");
       this.#planRetry(guest, reported);
     } finally {

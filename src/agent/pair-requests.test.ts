@@ -75,7 +75,7 @@ function open(): PairRequests {
   return new PairRequests({ node: "host-a", runDirectory: directory, control, log: silentLog });
 }
 
-test("a change of sides is asked for once, however often the status is looked at", async () => {
+test("a switchover is requested once, however often the status is checked", async () => {
   const wishes = open();
   wishes.setWishes([{ ...calm, roles: { term: 4, primary: "host-b" } }]);
   wishes.guestChanged("web");
@@ -85,7 +85,7 @@ test("a change of sides is asked for once, however often the status is looked at
   expect(wishes.readTrouble("web")).toBeUndefined();
 });
 
-test("a refusal is told until the wish is gone", async () => {
+test("a refusal is reported until the request is removed", async () => {
   answer = { accepted: false, message: "the standby is not in sync: wait" };
   const wishes = open();
   const told: (string | undefined)[] = [];
@@ -100,7 +100,7 @@ test("a refusal is told until the wish is gone", async () => {
   expect(wishes.readTrouble("web")).toBeUndefined();
 });
 
-test("a failover is carried out once, also by an agent that starts anew, until it is asked for again", () => {
+test("a failover is performed once per request, even across an agent restart", () => {
   const failing = { ...calm, failoverFrom: "host-a" };
   open().setWishes([failing]);
   expect(existsSync(join(directory, "web", "failover.json"))).toBe(true);
@@ -112,7 +112,7 @@ test("a failover is carried out once, also by an agent that starts anew, until i
   expect(done).toEqual(["fail", "fail"]);
 });
 
-test("another quorum, and an override, are asked of the engine until it reports them, not with every look", () => {
+test("a quorum change and an override are retried at intervals until the engine reports them", () => {
   const quorums = (["preferred", "alternate"] as const).map((seat) => {
     return { seat, reachable: true, latencyMs: 2, inForce: seat === "preferred" };
   });

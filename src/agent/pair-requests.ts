@@ -1,9 +1,8 @@
 /**
- * Carries out what GuestPairs wish for beside their assignments (role-request.ts): planned changes of sides, failovers that
- * somebody asked for, and the start of a guest that shut itself down.
+ * Executor of GuestPair role requests (role-request.ts): switchovers, manual failovers and the start of a shut-down guest.
  *
- * That a failover was carried out outlives the agent, as failover.json in the guest's run directory, until nobody asks for it
- * any more: a guest must not lose its QEMU twice for one wish.
+ * A performed failover is recorded as failover.json in the guest's run directory until the request is removed, so that
+ * a restarted agent does not kill QEMU twice for one request.
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -14,13 +13,13 @@ import { type Log } from "../platform/telemetry/log.ts";
 import { type GuestRunner } from "./guest-runner.ts";
 import { keepStateFile, removeStateFile } from "../platform/linux/state-file.ts";
 
-/** What is needed of a guest that runs here. */
+/** The guest runner's operations that requests use. */
 export type WishedGuest = Pick<
   GuestRunner,
   "readStatus" | "requestSwitchover" | "failGuest" | "startEnded" | "moveQuorum" | "force"
 >;
 
-/** What is needed of the agent. */
+/** The agent's operations that this module uses. */
 export interface WishControl {
   /** Undefined when the guest is not assigned here. */
   findGuest(guest: string): WishedGuest | undefined;
@@ -34,7 +33,6 @@ export type PairRequestsOptions = {
 };
 
 export class PairRequests {
-  /** The trouble of a guest has changed. */
   onTrouble: (guest: string) => void = () => undefined;
 
   readonly #options: PairRequestsOptions;
@@ -64,12 +62,12 @@ export class PairRequests {
     return this.#wishes.get(guest);
   }
 
-  /** Why the last wish was refused, with the remedy. */
+  /** Returns why the last request was refused, with the fix. */
   readTrouble(guest: string): string | undefined {
     return this.#troubles.get(guest);
   }
 
-  /** To be called when the status of a guest may read differently. */
+  /** To be called when the status of a guest may have changed. */
   guestChanged(guest: string): void {
     const wish = this.#wishes.get(guest);
     const wished = this.#options.control.findGuest(guest);
@@ -106,11 +104,11 @@ export class PairRequests {
         if (!keepStateFile(this.#failoverPath(guest), { version: 1 }, this.#options.log)) {
           break; // Without the file the next agent would kill QEMU again.
         }
-        this.#options.log.warn({ guest }, "killing the guest's QEMU, as its GuestPair asks; the peer takes over");
+        this.#options.log.warn({ guest }, "killing the VM's QEMU, as its GuestPair requests; the peer takes over");
         wished.failGuest();
         break;
       case "startGuest":
-        this.#options.log.info({ guest }, "starting the guest again, as its GuestPair asks");
+        this.#options.log.info({ guest }, "starting the VM again, as its GuestPair requests");
         wished.startEnded();
         break;
       case "force": {
@@ -135,14 +133,14 @@ export class PairRequests {
   }
 
   async #requestSwitchover({ guest, roles }: RoleRequest, wished: WishedGuest): Promise<void> {
-    this.#options.log.info({ guest, ...roles }, "handing the guest over, as its GuestPair asks");
+    this.#options.log.info({ guest, ...roles }, "switching the VM over, as its GuestPair requests");
     const answer = await wished.requestSwitchover();
     if (answer.accepted) {
       this.#setTrouble(guest, undefined);
       return;
     }
-    this.#options.log.warn({ guest }, `the hand-over was refused: ${answer.message}`);
-    this.#setTrouble(guest, `the hand-over to ${roles.primary} was refused: ${answer.message}`);
+    this.#options.log.warn({ guest }, `the switchover was refused: ${answer.message}`);
+    this.#setTrouble(guest, `the switchover to ${roles.primary} was refused: ${answer.message}`);
   }
 
   #forgetSwitchover(guest: string): void {

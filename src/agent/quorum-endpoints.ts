@@ -1,7 +1,6 @@
 /**
- * Follows the quorum's replicas by the EndpointSlices of their Service, and remembers the last list on the disk: an agent that
- * starts while the API server is away asks where the quorum was last. A list without anybody replaces nothing, for somebody
- * who might answer is better than nobody.
+ * Quorum discovery from the EndpointSlices of its Service. The last list is cached on disk for an agent that starts
+ * while the API server is down. An empty list is ignored, because stale endpoints are better than none.
  */
 import { listQuorumEndpoints, type EndpointSlice } from "../cluster/core/objects/quorum-endpoints.ts";
 import { kindOf, type KubeObject } from "../platform/kube/kube-object.ts";
@@ -15,7 +14,7 @@ export type QuorumEndpointsOptions = {
   readonly service: string;
   /** The path of a file with the last list, which outlives the agent. */
   readonly statePath: string;
-  /** Called with the list from the disk at once, if there is one, and with every other one. */
+  /** Called immediately with the cached list, if any, and then on every change. */
   readonly onChanged: (endpoints: readonly Endpoint[]) => void;
   readonly log: Log;
   readonly timing?: Partial<ReflectorTiming> | undefined;
@@ -55,7 +54,7 @@ export class QuorumEndpoints {
     });
   }
 
-  /** The last list that had somebody in it. */
+  /** The last non-empty list. */
   get endpoints(): readonly Endpoint[] {
     return this.#endpoints;
   }
@@ -77,7 +76,7 @@ export class QuorumEndpoints {
   #take(endpoints: readonly Endpoint[]): void {
     const { statePath, onChanged, log, service } = this.#options;
     if (endpoints.length === 0) {
-      log.warn({ service }, "the quorum's Service has no replica; those of the last list are asked");
+      log.warn({ service }, "the quorum's Service has no endpoints; using the last known ones");
       return;
     }
     if (JSON.stringify(endpoints) === JSON.stringify(this.#endpoints)) {

@@ -19,14 +19,16 @@ type SiteFailoverOptions = {
   readonly hasRecovery: () => boolean;
 };
 
-/** An agent's first assignments may be those that it kept. For this long they may lack `recovery` without freeing the guest. */
+/**
+ * An agent's first assignments may come from its cache, so a missing `recovery` unblocks the guest only after this delay.
+ */
 const AWAIT_RECOVERY_MS = 30_000;
 
 export class SiteFailover {
   readonly #options: SiteFailoverOptions;
-  /** What the engine was last told about another site that runs the guest; undefined until the agent knows. */
+  /** The last notification about another site that runs the guest; undefined while unknown. */
   #superseded: Extract<AgentMessage, { tag: "superseded" }> | undefined;
-  /** The guest is to return from another site. The side that ran it here last boots it, and its disks come back before that. */
+  /** A failback is pending. The side that last ran the guest here boots it once its disks are copied back. */
   #isToReturn = false;
   #freeingTimer: NodeJS.Timeout | undefined;
 
@@ -34,7 +36,7 @@ export class SiteFailover {
     this.#options = options;
   }
 
-  /** A guest that stood still for another site may have lost its `recovery` while no agent ran. Then no vault will ever free it. */
+  /** A superseded guest may have lost its `recovery` while no agent ran, in which case no vault would ever unblock it. */
   scheduleFreeing(): void {
     if (this.#options.hasRecovery() || !existsSync(join(this.#options.runDirectory, OTHER_SITE_FILE))) {
       return;
@@ -43,7 +45,7 @@ export class SiteFailover {
       if (!this.#options.hasRecovery() && this.#superseded === undefined) {
         this.#options.log.warn(
           {},
-          "the guest stood still for another site, but has no recovery any more: it may run here",
+          "the VM was paused for another site, but disaster recovery is now disabled: it may run here",
         );
         this.setOtherSite(null);
       }
@@ -61,7 +63,7 @@ export class SiteFailover {
     }
   }
 
-  /** Another site runs the guest by now; null: it does not, or not any more. */
+  /** Sets the other site that runs the guest, or null if there is none. */
   setOtherSite(site: Whereabouts | null): void {
     const move = site?.isPlanned === true ? site.at : undefined;
     this.#superseded = { tag: "superseded", by: site?.by ?? null, reason: site?.reason ?? "", move };
@@ -72,8 +74,8 @@ export class SiteFailover {
   }
 
   /**
-   * What is left here of the guest has stood still since it went: its QEMU goes, and the next engine has nothing but the disks, so it
-   * asks for a boot. The other side keeps to what it was told until the guest is back, so it cannot take over what it has of it.
+   * Kills the QEMU that has been paused since the guest left, so that the next engine has only the disks and requests a
+   * boot. The other side stays superseded until the guest is back, so it cannot take over with its stale state.
    */
   beginFailback(): boolean {
     const { gate, supervisor, supply } = this.#options;
@@ -83,7 +85,7 @@ export class SiteFailover {
     this.#isToReturn = false;
     this.#superseded = { tag: "superseded", by: null, reason: "" };
     if (!gate.isBooting) {
-      this.#options.log.warn({}, "the guest returns from another site: what is left of it here makes room");
+      this.#options.log.warn({}, "failback from another site: discarding the paused local VM");
       supervisor.restart();
       void supply.kill();
     }

@@ -1,4 +1,4 @@
-/** Real processes of the fake engine, and a clock that is turned by hand. */
+/** Tests with real processes of the fake engine and a fake clock. */
 import { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
@@ -36,7 +36,7 @@ afterEach(async () => {
   await host.close();
 });
 
-/** In few leaps, because each look of the spares reads all of /proc. */
+/** Uses few steps, because each poll reads all of /proc. */
 async function passMinutes(count: number): Promise<void> {
   for (let minute = 0; minute < count; minute += 1) {
     jest.advanceTimersByTime(60_000);
@@ -61,13 +61,13 @@ test("a spare stays while its engine runs, and while the agent of that engine st
   expect([takeSpare(), takeSpare()]).toEqual([sparePid, undefined]);
 });
 
-test("the spare of a guest that has left the node ends, though the turn does not come", async () => {
+test("the spare of a guest that has left the node is killed while the successor still waits", async () => {
   await endEngine();
   await passMinutes(15);
   await expectSpareEnded();
 });
 
-test("a spare that is slow to end is not taken for an engine, and gets no spare of its own", async () => {
+test("a spare that is slow to exit is not mistaken for an engine, and gets no spare of its own", async () => {
   await endEngine();
   const kill = jest.spyOn(ChildProcess.prototype, "kill").mockImplementation(function (this: ChildProcess) {
     Object.assign(this, { killed: true });
@@ -78,7 +78,7 @@ test("a spare that is slow to end is not taken for an engine, and gets no spare 
   expect(takeSpare()).toBeUndefined();
 });
 
-test("a spare that nobody has taken ends soon after the turn has come", async () => {
+test("an unclaimed spare is killed soon after the successor takes over", async () => {
   spares.endFollowing();
   await passMinutes(1);
   await expectSpareEnded();

@@ -1,6 +1,6 @@
 /**
- * Engines that have loaded their code and wait for their configuration, one for each engine of the agent that is to be succeeded.
- * An engine touches nothing of a guest before it is configured.
+ * Pool of preforked engines in a successor agent, one for each engine of the current agent. A spare has loaded its
+ * code, and does not touch its guest until it is configured.
  */
 import { type ChildProcess } from "node:child_process";
 import { monotonicMs } from "../platform/telemetry/clock.ts";
@@ -11,14 +11,14 @@ import { listEnvironments } from "../platform/linux/linux-process.ts";
 import { type EngineProgram } from "../platform/linux/helper-process.ts";
 
 const LOOK_MS = 5_000;
-/** Loading takes an engine about this much of a processor, which the node's guests need too. */
+/** Loading an engine takes about this much CPU time, which the node's guests need too. */
 const FORK_EVERY_MS = 300;
-/** An agent has its assignments within seconds. A spare that is left then is of a guest that needs no engine here any more. */
+/** An agent gets its assignments within seconds, so a spare that is unclaimed after this time is not needed. */
 const UNCLAIMED_MS = 30_000;
-/** A guest without an engine for this long has left the node, for an agent stops sooner. A successor may wait for days. */
+/** A guest without an engine for this long has left the node, since an agent stops sooner. A successor may wait for days. */
 const DEPARTED_MS = 600_000;
 
-/** The end of a process may be known before that of its channel. */
+/** A process's exit may be seen before its channel closes. */
 const isWaiting = (spare: ChildProcess | undefined): boolean =>
   spare?.connected === true && !spare.killed && spare.exitCode === null && spare.signalCode === null;
 
@@ -38,10 +38,12 @@ export class SpareEngines {
     this.#log = log;
   }
 
-  /** From now on each engine that runs gets a spare. That stays when the engine ends, as all do shortly before their agent. */
+  /**
+   * Forks a spare for each running engine. A spare outlives its engine, because all engines exit shortly before their agent.
+   */
   beginFollowing(): void {
     this.#follow().catch((error: unknown) => {
-      this.#log.warn({ error }, "no more engines are started ahead; they start when this agent's turn has come");
+      this.#log.warn({ error }, "cannot prefork engines; they will start when this agent takes over");
     });
   }
 
@@ -53,7 +55,7 @@ export class SpareEngines {
     }, UNCLAIMED_MS).unref();
   }
 
-  /** Gives the spare of a guest away, once; undefined if there is none. */
+  /** Removes and returns a guest's spare, if any. */
   take(guestDirectory: string): ChildProcess | undefined {
     const spare = this.#spares.get(guestDirectory);
     this.#spares.delete(guestDirectory);
@@ -82,7 +84,7 @@ export class SpareEngines {
     directories.forEach((directory) => this.#seenAtMs.set(directory, nowMs));
     for (const [directory, seenAtMs] of this.#seenAtMs) {
       if (nowMs - seenAtMs >= DEPARTED_MS) {
-        // It stays listed until it has ended, or the next look would take it for an engine of the guest.
+        // It stays listed until it exits, or the next poll would mistake it for the guest's engine.
         this.#spares.get(directory)?.kill("SIGKILL");
         this.#seenAtMs.delete(directory);
       }
@@ -93,7 +95,7 @@ export class SpareEngines {
     if (this.#following.signal.aborted) {
       return;
     }
-    // A spare that could not be started is not connected, and is passed over.
+    // A spare that could not be started is not connected, and is skipped.
     const spare = forkEngine(this.#program, directory).on("error", () => undefined);
     this.#spares.set(directory, spare);
     spare.once("exit", () => {

@@ -1,4 +1,4 @@
-/** The planned hand-overs that an engine was asked for and has not answered yet. Each request gets exactly one answer. */
+/** Pending switchover requests to an engine. Each gets exactly one response. */
 import { randomUUID } from "node:crypto";
 import { type EngineMessage } from "../replication/core/assignment.ts";
 import { type EngineProcess } from "./engine-process.ts";
@@ -19,7 +19,7 @@ export class SwitchoverRequests {
         resolve(given);
       };
       const timer = setTimeout(() => {
-        answer({ accepted: false, message: "the engine did not answer; look at the status before asking again" });
+        answer({ accepted: false, message: "the engine did not respond; check the status before retrying" });
       }, ANSWER_MS);
       this.#waiting.set(requestId, answer);
       engine.send({ tag: "switchover", requestId });
@@ -32,7 +32,7 @@ export class SwitchoverRequests {
 
   noteEngineEnd(): void {
     for (const answer of this.#waiting.values()) {
-      answer({ accepted: false, message: "the engine ended before it answered" });
+      answer({ accepted: false, message: "the engine exited before it responded" });
     }
   }
 }

@@ -1,8 +1,8 @@
 /**
- * Whether this node's way to the guests' clients works, as far as the node itself can see.
+ * Uplink status: the node's local view of its network path to the guests' clients.
  *
- * An uplink is the name of a network interface (its carrier counts), or the absolute path of a file whose first character
- * is 1 while the way works, for checks the owner writes himself. An interface that is missing or switched off is down.
+ * An uplink is either a network interface, whose carrier is read, or, for custom checks, the absolute path of a file
+ * that starts with 1 while the path works. A missing or disabled interface is down.
  */
 import { readFileSync } from "node:fs";
 

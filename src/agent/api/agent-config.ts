@@ -3,7 +3,7 @@ import { z } from "zod";
 import { parseInput } from "../../api/checked-input.ts";
 import { HARDWARE_POLICIES } from "../../api/hardware-fault.ts";
 
-/** The value of `assignments` on a node of Kubernetes. */
+/** The value of `assignments` on a Kubernetes node. */
 export const KUBERNETES = "kubernetes";
 
 const text = (what: string): z.ZodString => z.string(what).min(1, what);
@@ -21,7 +21,7 @@ const tlsFiles = z.strictObject(
   {
     certPath: text("the path of this node's certificate (PEM)").describe("The certificate file (PEM)."),
     keyPath: text("the path of this node's private key (PEM)").describe("The private key file (PEM)."),
-    caPath: text("the path of the authority's certificate (PEM)").describe("The CA certificate file (PEM)."),
+    caPath: text("the path of the CA certificate (PEM)").describe("The CA certificate file (PEM)."),
   },
   {
     error: (issue) => (issue.code === "unrecognized_keys" ? undefined : "an object with certPath, keyPath and caPath"),
@@ -37,7 +37,7 @@ const hardware = z.strictObject(
         "The response to a predicted failure. Move also switches VMs over. On Kubernetes the operator's policy applies.",
       ),
     ignore: z
-      .array(text("a part such as disk/sdc"), "a list of parts")
+      .array(text("a component such as disk/sdc"), "a list of components")
       .default([])
       .describe("Components whose faults are ignored, such as disk/sdc."),
   },
@@ -99,7 +99,7 @@ export const agentConfig = z
         .describe(
           "This node's credentials. Required, except on Kubernetes with `stateDirectory`, where the operator issues them.",
         ),
-      // The dynamic linker takes spaces and colons for separators.
+      // The dynamic linker treats spaces and colons as separators.
       shim: text("the path of the preload shim")
         .regex(/^[^\s:]+$/, "a path without spaces and colons")
         .optional()
@@ -137,7 +137,7 @@ export const agentConfig = z
         .default("info")
         .describe("The minimum log level."),
       stopTimeoutMs: z
-        .int("the time for hand-overs at a stop")
+        .int("the timeout for switchovers at shutdown")
         .min(0, "0 or more")
         .max(600_000, "at most 600000")
         .default(20_000)

@@ -32,7 +32,7 @@ const recovery = {
   directory: "/var/lib/twinrun/recovery",
 };
 
-test("recovery points have an objective of a minute, and what was read is read again as it is", () => {
+test("the default RPO is one minute, and parsing is idempotent", () => {
   const hours = [{ from: "22:00", to: "06:00", mibPerSecond: 0.5 }];
   const guests = parseAssignments({ guests: [{ ...calm, recovery: { ...recovery, bandwidth: { hours } } }] }, "file");
   expect(guests[0]?.recovery).toEqual({ ...recovery, objectiveSeconds: 60, bandwidth: { hours } });
@@ -150,7 +150,7 @@ test.each<{ when: string; guest?: object; file?: unknown; says: Names }>([
   expect(parse).toThrow(failureWith("InputInvalid", says));
 });
 
-test("all mistakes are told at once", () => {
+test("all errors are reported together", () => {
   const parse = (): unknown =>
     parseAssignments({ guests: [{ ...calm, port: 0, tracker: "magic" }], more: 1 }, "a.yaml");
   expect(parse).toThrow(failureWith("InputInvalid", "a.yaml", "3"));

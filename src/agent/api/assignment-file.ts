@@ -52,9 +52,9 @@ const disk = object("a disk with id and path", {
 
 /** QEMU arguments that the agent adds itself, or that would take control of QEMU away from it. */
 const RESERVED_ARGS: Readonly<Record<string, string>> = {
-  S: "the agent starts the guest when its role says so",
+  S: "the agent starts the VM according to its role",
   incoming: "the agent adds it on the standby",
-  qmp: "the agent adds its own; a further monitor can be had with -chardev and -mon",
+  qmp: "the agent adds its own; use -chardev and -mon for another monitor",
   daemonize: "the agent has to know the process it started",
   pidfile: "the agent keeps its own state file",
   "run-with": "the agent has to know the process it started",
@@ -73,7 +73,7 @@ const qemuArgs = z
     });
   });
 
-const rate = (): z.ZodNumber => capacity("what may be sent to the vault");
+const rate = (): z.ZodNumber => capacity("the bandwidth limit to the vault");
 const timeOfDay = (what: string): z.ZodString =>
   z.string(`${what}, such as "08:00"`).regex(/^([01][0-9]|2[0-3]):[0-5][0-9]$/, `${what}, such as "08:00"`);
 const vaultPlace = "the vault's HOST:PORT, such as vault.example.org:7443";
@@ -86,9 +86,9 @@ const recovery = object("an object with vault, tls and directory", {
   tls: object("an object with certPath, keyPath and caPath", {
     certPath: path("the certificate of this site (PEM)").describe("The certificate file (PEM)."),
     keyPath: path("its private key (PEM)").describe("The private key file (PEM)."),
-    caPath: path("the certificate of the vault's authority (PEM)").describe("The CA certificate file (PEM)."),
+    caPath: path("the vault's CA certificate (PEM)").describe("The CA certificate file (PEM)."),
   }).describe("This site's credentials for the vault."),
-  directory: path("a directory on a disk, for what the vault lacks").describe(
+  directory: path("an on-disk directory for unsent writes").describe(
     "An on-disk directory for writes that are not yet sent. It uses up to 1 GiB, or a tenth of the free space.",
   ),
   objectiveSeconds: recoveryObjectiveSeconds
@@ -131,27 +131,27 @@ const recovery = object("an object with vault, tls and directory", {
     .optional()
     .describe("Whether the VM stops here or keeps running (Alert) when another site starts it. Default: Stop."),
   uid: z
-    .string("the guest's own id at the vault")
+    .string("the VM's ID in the vault")
     .regex(/^[A-Za-z0-9][-\w.]{0,127}$/, 'an id of letters, digits, "-", "_" and "."')
     .optional()
     .describe("The VM's ID in the vault. Change it for a different VM with the same name. Default: the VM's name."),
 });
 
-const anyGuest = object("a guest", {
-  guest: name("the name of the guest")
+const anyGuest = object("a VM", {
+  guest: name("the name of the VM")
     .refine((given) => !given.endsWith(".sock"), {
-      message: "must not end in .sock, for it names a directory beside the agent's socket",
+      message: "must not end in .sock, because it names a directory beside the agent's socket",
     })
     .describe("The name of the VM."),
   mode: z
-    .enum(["FaultTolerant", "HighAvailability"], "the level of availability, FaultTolerant or HighAvailability")
+    .enum(["FaultTolerant", "HighAvailability"], "the protection mode, FaultTolerant or HighAvailability")
     .default("FaultTolerant")
     .describe("The protection mode."),
-  peerNode: name("the name of the node that holds the other side").describe("The node of the other replica."),
-  firstPrimary: name("the name of the node that runs the guest the first time").describe(
+  peerNode: name("the name of the other replica's node").describe("The node of the other replica."),
+  firstPrimary: name("the name of the node on which the VM first starts").describe(
     "The node on which the VM first starts.",
   ),
-  port: wholeNumber("the port on which both engines of this guest listen", 1, 65_535).describe(
+  port: wholeNumber("the port on which both engines of this VM listen", 1, 65_535).describe(
     "The replication port of this VM on both hosts.",
   ),
   links: z
@@ -184,10 +184,10 @@ const anyGuest = object("a guest", {
     .default("auto")
     .describe("The method of tracking dirty memory pages."),
   linkCapacity: object("an object with ownMiBPerSecond and peerMiBPerSecond", {
-    ownMiBPerSecond: capacity("what this host's replication links carry")
+    ownMiBPerSecond: capacity("the bandwidth of this host's replication links")
       .optional()
       .describe("The bandwidth of this host's links."),
-    peerMiBPerSecond: capacity("what the peer's replication links carry")
+    peerMiBPerSecond: capacity("the bandwidth of the peer's replication links")
       .optional()
       .describe("The bandwidth of the peer's links."),
   })
@@ -206,7 +206,7 @@ const anyGuest = object("a guest", {
   recovery: recovery.optional().describe("Disaster recovery. Use the same settings on both hosts. Default: disabled."),
 }).superRefine((assignment, context) => {
   if (assignment.recovery !== undefined && assignment.disks.length === 0) {
-    const message = "has nothing to keep: the guest has no disks; name them, or remove recovery";
+    const message = "has nothing to replicate: the VM has no disks; list them, or remove recovery";
     context.addIssue({ code: "custom", path: ["recovery"], message });
   }
   refuseRepeated(context, "links", assignment.links, ["name", "peerHost"]);
@@ -219,7 +219,7 @@ const guest = anyGuest.transform((given) => ({
 
 export const assignmentFile = object("an object with the field guests", {
   guests: z
-    .array(guest, "the list of guests, [] for none")
+    .array(guest, "the list of VMs, [] for none")
     .superRefine((guests, context) => {
       refuseRepeated(context, undefined, guests, ["guest", "port"]);
     })
@@ -228,7 +228,7 @@ export const assignmentFile = object("an object with the field guests", {
 
 export type AssignmentFile = z.output<typeof assignmentFile>;
 
-/** The guests of a file that was read as YAML or JSON already; throws {@link InputFailure} with every mistake. */
+/** Validates a decoded YAML or JSON file and returns its guests. Throws {@link InputFailure} with all errors. */
 export function parseAssignments(value: unknown, subject: string): AssignmentFile["guests"] {
   return parseInput(assignmentFile, value, subject).guests;
 }
@@ -245,7 +245,7 @@ function refuseRepeated<Item extends object>(
       const value = item[field];
       if (seen.has(value)) {
         const path = list === undefined ? [index, field] : [list, index, field];
-        context.addIssue({ code: "custom", path, message: `${String(value)} stands here twice; each needs its own` });
+        context.addIssue({ code: "custom", path, message: `${String(value)} occurs twice; it must be unique` });
       }
       seen.add(value);
     });

@@ -1,9 +1,9 @@
 /**
- * Where assignments come from.
+ * Source of guest assignments.
  *
- * Contract: `onAssignments` gets the complete set each time it changes, starting with the first good one; never an empty
- * set because something could not be read. `onProblem` gets a sentence when the newest version cannot be used, and
- * undefined once it can.
+ * `onAssignments` receives the complete set on every change, starting with the first valid one. A read error never
+ * yields an empty set. `onProblem` receives a message while the latest version is unusable, and undefined once it is
+ * usable.
  */
 import { type GuestAssignment } from "../../replication/core/assignment.ts";
 

@@ -23,7 +23,7 @@ test("[assignments-utf16] a file that Windows has saved in UTF-16 is read", () =
   }
 });
 
-test("assignments count although they cannot be kept, and earlier ones are not left for the next agent", () => {
+test("assignments apply even if they cannot be cached, and stale ones are not left for the next agent", () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-assignments-"));
   const [path, keptPath] = [join(directory, "assignments.yaml"), join(directory, ".assignments.json")];
   writeFileSync(path, "guests: []");

@@ -1,12 +1,11 @@
 /**
- * Assignments from a YAML or JSON file (agent/api/assignment-file.ts), read again whenever it changes.
+ * Assignment source for a YAML or JSON file (agent/api/assignment-file.ts), reloaded on every change.
  *
- * The directory is watched, not the file: editors and Kubernetes put a new file in its place. A look every 5 s catches what
- * the watch misses (network file systems, a directory that comes later).
+ * The directory is watched, because editors and Kubernetes replace the file. A poll every 5 s catches what the watch
+ * misses (network file systems, a directory that is created later).
  *
- * A file that is missing or wrong changes nothing: the last good set goes on to count, also over a restart of the agent,
- * for it is kept as .assignments.json in the run directory. Guests must not be killed by a slip of the keyboard; to
- * remove every guest the file has to say `guests: []`.
+ * If the file is missing or invalid, the last valid set stays in effect. It is cached as .assignments.json in the run
+ * directory and so survives an agent restart. A typo must not kill guests: removing all of them takes `guests: []`.
  */
 import { readFileSync, watch, type FSWatcher } from "node:fs";
 import { basename, dirname, join } from "node:path";
@@ -32,7 +31,7 @@ export type FileAssignmentSourceOptions = {
 };
 
 const LOOK_MS = 5_000;
-/** A writer that is no atomic renamer makes several changes in a row. */
+/** A writer that does not rename atomically causes several events in a row. */
 const SETTLE_MS = 20;
 
 export class FileAssignmentSource implements AssignmentSource {
@@ -42,7 +41,7 @@ export class FileAssignmentSource implements AssignmentSource {
   #watcher: FSWatcher | undefined;
   #lookTimer: NodeJS.Timeout | undefined;
   #settleTimer: NodeJS.Timeout | undefined;
-  /** What was read last, or why it could not be read: nothing is parsed or reported twice. */
+  /** The last content or read error, so that nothing is parsed or reported twice. */
   #lastSeen: string | undefined;
 
   constructor(options: FileAssignmentSourceOptions) {
@@ -69,7 +68,7 @@ export class FileAssignmentSource implements AssignmentSource {
     this.#listener = undefined;
   }
 
-  /** False when the file as it stands cannot be used. */
+  /** Returns false if the file is unusable. */
   #look(): boolean {
     const text = this.#readText();
     const seen = text instanceof Error ? `error ${text.message}` : `text ${text}`;
@@ -79,7 +78,7 @@ export class FileAssignmentSource implements AssignmentSource {
     this.#lastSeen = seen;
     const guests = text instanceof Error ? text : this.#parse(text);
     if (guests instanceof Error) {
-      this.#listener?.onProblem(`${guests.message}\nUntil then the last good assignments count.`);
+      this.#listener?.onProblem(`${guests.message}\nUntil then the last valid assignments apply.`);
       return false;
     }
     this.#keepLastGood(guests);
@@ -107,7 +106,7 @@ export class FileAssignmentSource implements AssignmentSource {
       return decodeText(readFileSync(this.#options.path));
     } catch (error) {
       const reason = messageOf(error);
-      return new Error(`cannot read the assignments (${reason}): put the file there, with "guests: []" for none`);
+      return new Error(`cannot read the assignments (${reason}): create the file, with "guests: []" for none`);
     }
   }
 
@@ -116,7 +115,9 @@ export class FileAssignmentSource implements AssignmentSource {
     try {
       const guests = parseAssignments(parse(text), path);
       const problems = listAssignmentProblems(guests, node);
-      return problems.length === 0 ? guests : new Error(`${path} cannot hold here:\n  ${problems.join("\n  ")}`);
+      return problems.length === 0
+        ? guests
+        : new Error(`${path} is not valid on this node:\n  ${problems.join("\n  ")}`);
     } catch (error) {
       const isSyntax = error instanceof Error && error.name === "YAMLParseError";
       return isSyntax ? new Error(`${path} is not YAML: ${error.message}`) : (error as Error);
@@ -152,7 +153,7 @@ export class FileAssignmentSource implements AssignmentSource {
         this.#watcher = undefined;
       });
     } catch {
-      this.#watcher = undefined; // The directory is not there yet: the timer looks again.
+      this.#watcher = undefined; // The directory does not exist yet; the poll retries.
     }
   }
 
@@ -177,8 +178,8 @@ function planRecovery(
     disks.map(({ id }) => id),
   );
   if (doubts.length > 0) {
-    log.warn({ guest: name, doubts }, "qemu.args do not tell all that the vault needs to start this guest");
+    log.warn({ guest: name, doubts }, "qemu.args do not specify everything that the vault needs to start this VM");
   }
-  const place = present(parseHostPort(vault), "the vault's place was checked");
+  const address = present(parseHostPort(vault), "the vault's place was checked");
   return { ...rest, policy: vault, vault: place, guest: { uid, name, machine } };
 }

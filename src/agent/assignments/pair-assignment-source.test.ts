@@ -10,7 +10,7 @@ import { type GuestAssignment } from "../../replication/core/assignment.ts";
 import { silentLog } from "../../platform/telemetry/log.ts";
 import { type PairWatch, PairAssignmentSource } from "./pair-assignment-source.ts";
 
-/** The cluster as a test wants it. */
+/** A fake GuestPair watch that the test controls. */
 class FakeWatch implements PairWatch {
   objects: readonly unknown[] | undefined;
   onChanged: () => void = () => undefined;
@@ -105,7 +105,7 @@ test("pairs of this node are assignments, those of others are not", () => {
   expect(heard.problems).toEqual([]);
 });
 
-test("a pair that cannot be used is told of, keeps its last good version, and disturbs no other", () => {
+test("an invalid pair is reported, keeps its last valid version, and affects no other", () => {
   const { watch, heard } = open();
   watch.give(pair("web"), mail);
   watch.give(pair("web", { port: "x" }), pair("mail", { port: 7_509 }));
@@ -115,7 +115,7 @@ test("a pair that cannot be used is told of, keeps its last good version, and di
   expect(heard.problems.at(-1)).toBeUndefined();
 });
 
-test("once a record is known no first one is made here, though the spec is as it was", () => {
+test("once a quorum record is known, no initial record is created, even if the spec is unchanged", () => {
   const { watch, heard } = open();
   watch.give(pair("web"));
   expect(heard.last[0]?.firstPrimary).toBe("node-a");
@@ -123,14 +123,14 @@ test("once a record is known no first one is made here, though the spec is as it
   expect(heard.last[0]?.firstPrimary).toBe("node-b");
 });
 
-test("of two pairs that want the same port the first one has it", () => {
+test("of two pairs with the same port, the first keeps it", () => {
   const { watch, heard } = open();
   watch.give(pair("web"), pair("shop"));
   expect(heard.sets.at(-1)).toEqual(["web"]);
   expect(heard.problems.at(-1)).toEqual(textWith("twinrun/shop", "twinrun/web"));
 });
 
-test("an agent that starts while the API server is away uses what it knew last, after a while", () => {
+test("an agent that starts while the API server is down falls back to its cache after a delay", () => {
   const first = open();
   first.watch.give(pair("web"));
   first.source.close();
@@ -142,7 +142,7 @@ test("an agent that starts while the API server is away uses what it knew last, 
   expect(heard.sets.at(-1)).toEqual(["web", "mail"]);
 });
 
-test("an agent that gets a list in time never uses what was gone meanwhile", () => {
+test("an agent that gets a list in time never uses cached pairs that were deleted", () => {
   const first = open();
   first.watch.give(pair("web"));
   first.source.close();
@@ -152,7 +152,7 @@ test("an agent that gets a list in time never uses what was gone meanwhile", () 
   expect(heard.sets).toEqual([["mail"]]);
 });
 
-test("nothing is said before there was a list, when nothing is known", () => {
+test("without a cache, nothing is emitted before the first list", () => {
   const { watch, heard } = open();
   watch.onChanged();
   jest.advanceTimersByTime(10_000);

@@ -1,11 +1,11 @@
 /**
- * Assignments from the GuestPairs of the cluster (api/guest-pair.ts): those that have this node for a side.
+ * Assignment source for the GuestPairs (api/guest-pair.ts) that have a side on this node.
  *
- * The last good version of each is kept in the run directory (.pairs.json, {version: 1, pairs}): an agent that starts while the
- * API server is away works with those. It waits for a first list before it does, for what was kept may be of yesterday, and
- * an engine for a pair that is gone would hold the output of a guest that is nobody's any more.
+ * The last valid version of each is cached in the run directory (.pairs.json, {version: 1, pairs}) for an agent that
+ * starts while the API server is down. The agent first waits for a list, because the cache may be stale, and an engine
+ * for a deleted pair would buffer the output of a guest that is no longer protected.
  *
- * A pair that cannot be used is told of and disturbs no other: while its last good version is known, that one counts.
+ * An invalid pair is reported and affects no other. Its last valid version, if any, stays in effect.
  */
 import { join } from "node:path";
 import { parseGuestPair } from "../../api/guest-pair.ts";
@@ -16,11 +16,11 @@ import { type Log } from "../../platform/telemetry/log.ts";
 import { type AssignmentListener, type AssignmentSource } from "./assignment-source.ts";
 import { keepStateFile, readStateFile } from "../../platform/linux/state-file.ts";
 
-/** What is needed of a watch over the GuestPairs of the operator's namespace. */
+/** A watch on the GuestPairs in the operator's namespace. */
 export interface PairWatch {
-  /** Calls back when the first whole list is there, and after every change from then on. */
+  /** Calls back after the initial list and after every later change. */
   start(onChanged: () => void): void;
-  /** The objects as they came, once the first whole list is there. */
+  /** The raw objects; undefined until the initial list is complete. */
   list(): readonly unknown[] | undefined;
   close(): void;
 }
@@ -47,11 +47,11 @@ type RawPair = {
   readonly metadata?: PairMetadata;
   readonly status?: { readonly sides?: readonly { readonly term?: number }[] };
 };
-/** One pair as it counts now; `raw` is what it was made from. */
+/** The effective version of a pair; `raw` is its source object. */
 type GoodPair = PlannedGuest & { readonly key: string; readonly raw: unknown };
 
 export class PairAssignmentSource implements AssignmentSource {
-  /** Called with the wishes of all guests whenever assignments were given, before they are. */
+  /** Called with the role requests of all guests, just before each set of assignments is emitted. */
   onWishes: (wishes: readonly RoleRequest[]) => void = () => undefined;
 
   readonly #options: PairAssignmentSourceOptions;
@@ -61,7 +61,7 @@ export class PairAssignmentSource implements AssignmentSource {
   #good = new Map<string, GoodPair>();
   #problem: string | undefined;
   #hasList = false;
-  /** What was given last, to tell a change from a report that came by. */
+  /** The last emitted set, used to ignore status-only updates. */
   #told: string | undefined;
 
   constructor(options: PairAssignmentSourceOptions) {
@@ -78,10 +78,10 @@ export class PairAssignmentSource implements AssignmentSource {
     const kept = readStateFile(this.#keptPath) as { version?: unknown; pairs?: unknown } | undefined;
     const pairs = kept?.version === KEPT_VERSION && Array.isArray(kept.pairs) ? (kept.pairs as unknown[]) : undefined;
     if (pairs !== undefined) {
-      this.#read(pairs); // Known from now on, for a pair of the list that cannot be used; told only later.
+      this.#read(pairs); // A fallback for listed pairs that are invalid; not emitted yet.
       this.#timer = setTimeout(() => {
         if (!this.#hasList) {
-          this.#options.log.warn({}, "the API server does not answer; the pairs of the last time count");
+          this.#options.log.warn({}, "the API server is not responding; using the cached GuestPairs");
           this.#tell();
         }
       }, WAIT_FOR_LIST_MS);
@@ -125,7 +125,7 @@ export class PairAssignmentSource implements AssignmentSource {
     this.#listener?.onAssignments(planned.map(({ assignment }) => assignment));
   }
 
-  /** Takes over what can be used; returns what cannot. */
+  /** Stores the valid pairs and returns the errors of the others. */
   #read(list: readonly unknown[]): readonly string[] {
     const problems: string[] = [];
     const next = new Map<string, GoodPair>();
@@ -140,7 +140,7 @@ export class PairAssignmentSource implements AssignmentSource {
         }
       } catch (error) {
         const before = this.#good.get(key);
-        const until = before === undefined ? "" : "; until then its last good version counts";
+        const until = before === undefined ? "" : "; until then its last valid version applies";
         problems.push(`${messageOf(error)}${until}`);
         if (known !== undefined) {
           next.set(key, known);
@@ -162,7 +162,7 @@ export class PairAssignmentSource implements AssignmentSource {
     }
     const problems = listAssignmentProblems([planned.assignment], node);
     if (problems.length > 0) {
-      throw new Error(`GuestPair ${key} cannot hold here: ${problems.join("; ")}`);
+      throw new Error(`GuestPair ${key} is not valid on this node: ${problems.join("; ")}`);
     }
     return {
       ...planned,
@@ -180,7 +180,7 @@ function keyOf(raw: unknown): string {
   return `${namespace}/${name}`;
 }
 
-/** The generation counts the versions of the spec; annotations, and whether there is a record, have no such count. */
+/** The generation covers only the spec, so annotations and the existence of a quorum record are compared separately. */
 function isUnchanged(known: unknown, raw: unknown): boolean {
   const [one, other] = [known, raw].map((pair) => (pair as RawPair).metadata ?? {});
   return (

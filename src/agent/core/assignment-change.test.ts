@@ -77,7 +77,7 @@ test.each<Case>([
   expect(planAssignmentChange(running, wanted).map(({ tag }) => tag)).toEqual(tags);
 });
 
-test("a peer that is this node and a first primary that is a stranger are named", () => {
+test("reports a peer that is this node, and a first primary outside the pair", () => {
   expect(listAssignmentProblems([web, mail], "host-a")).toEqual([]);
   expect(listAssignmentProblems([web], "host-b").join()).toEqual(textWith("peerNode", "host-b"));
   expect(listAssignmentProblems([buildAssignment({ firstPrimary: "host-x" })], "host-a").join()).toEqual(

@@ -1,13 +1,13 @@
 /**
- * What a new set of assignments means for the guests this node runs already.
+ * Assignment diff: plans the actions that take this node's guests from the current to the desired assignments.
  *
- * A guest that is gone from the set is removed, QEMU and all where QEMU is ours. A changed mode, latency contract or detection
- * time is told to the running engine, and so is the order for recovery points, and the wish to release the guest, to copy it whole
- * once more, or to compare its standby. Anything else that engines read at their start (links, port, peer, tracker) needs a new
- * engine; a new engine costs a moment of protection, never the guest. What QEMU itself was started with (qemu, disks) waits until
- * that QEMU has gone by itself: nobody asked for a reboot of the guest, and an engine must not believe in disks its QEMU does not
- * have. Under Kubernetes the first primary follows the roles that the operator wishes for; it only counts while there is no record,
- * so an engine that runs is left alone.
+ * A guest that has left the set is removed, with its QEMU if the agent owns it. Changes of the mode, latency contract,
+ * detection timeout or recovery order are sent to the running engine, as are release, full resync and verify requests.
+ * Other settings that an engine reads at startup (links, port, peer, tracker) restart the engine, which briefly
+ * interrupts protection but never the guest. Changes of QEMU's own configuration (qemu, disks) wait until that QEMU
+ * exits: no reboot was requested, and an engine must not be given disks that its QEMU lacks. On Kubernetes the first
+ * primary follows the operator's desired roles. It matters only while there is no quorum record, so it does not restart
+ * the engine.
  */
 import { type GuestAssignment } from "../../replication/core/assignment.ts";
 
@@ -16,7 +16,7 @@ export type AssignmentAction =
   | { readonly tag: "retuneGuest"; readonly assignment: GuestAssignment }
   | { readonly tag: "restartEngine"; readonly assignment: GuestAssignment }
   | { readonly tag: "awaitNextStart"; readonly assignment: GuestAssignment }
-  /** This action comes after the action that takes the assignment over. */
+  /** Follows the action that applies the assignment. */
   | { readonly tag: "followRelease"; readonly guest: string }
   | { readonly tag: "removeGuest"; readonly guest: string };
 
@@ -29,7 +29,7 @@ export function planAssignmentChange(
   const removals = running
     .filter(({ guest }) => !wantedNames.has(guest))
     .map(({ guest }): AssignmentAction => ({ tag: "removeGuest", guest }));
-  // Removals first: a port or a disk may pass from a guest that goes to one that comes.
+  // Removals first: a port or a disk may pass from a removed guest to a new one.
   return [...removals, ...wanted.flatMap((assignment) => planOne(byName.get(assignment.guest), assignment))];
 }
 
@@ -65,7 +65,7 @@ function qemuStartOf({ qemu, disks }: GuestAssignment): unknown {
   return [qemu, disks];
 }
 
-/** Fields that a running engine is told about, or that it need not know. */
+/** Fields that are sent to a running engine, or that it does not use. */
 const TOLD_LATER = new Set([
   "qemu",
   "disks",
@@ -93,15 +93,15 @@ function differs(left: unknown, right: unknown): boolean {
   return JSON.stringify(left) !== JSON.stringify(right);
 }
 
-/** Mistakes that only the node itself can see. Each is a sentence for the owner of the file. */
+/** Validates what depends on the node's name. Returns user-facing messages. */
 export function listAssignmentProblems(
   assignments: readonly Pick<GuestAssignment, "guest" | "peerNode" | "firstPrimary">[],
   node: string,
 ): readonly string[] {
   return assignments.flatMap(({ guest, peerNode, firstPrimary }) => [
-    ...(peerNode === node ? [`guest ${guest}: peerNode is this node, ${node}; name the other one`] : []),
+    ...(peerNode === node ? [`VM ${guest}: peerNode is this node, ${node}; name the other one`] : []),
     ...(firstPrimary === node || firstPrimary === peerNode
       ? []
-      : [`guest ${guest}: firstPrimary is ${firstPrimary}; it must be this node, ${node}, or its peer, ${peerNode}`]),
+      : [`VM ${guest}: firstPrimary is ${firstPrimary}; it must be this node, ${node}, or its peer, ${peerNode}`]),
   ]);
 }

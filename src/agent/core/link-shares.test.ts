@@ -8,7 +8,7 @@ const demand = (guest: string, bytesPerSecond: number, nodes: readonly string[] 
   bytesPerSecond,
   nodes,
 });
-/** 100 are usable of a link of node A. */
+/** Node A's link has a usable capacity of 100. */
 const link = (usable = 100): ReadonlyMap<string, number> => new Map([["a", usable / 0.9]]);
 
 function limitsOf(
@@ -32,7 +32,7 @@ test.each<{
   {
     when: "one is loud: what the quiet ones leave",
     demands: [demand("loud", Infinity), demand("one", 5), demand("other", 10)],
-    // The quiet ones may use more than they do, down to the equal share of the loud one.
+    // Idle guests may grow until the busy one is down to its equal share.
     limits: { loud: 85, one: 45, other: 48 },
   },
   {
@@ -49,13 +49,13 @@ test.each<{
   expect(limitsOf(demands)).toEqual(limits);
 });
 
-test("the narrower of both nodes' links counts, and what it leaves of the other one goes to others", () => {
+test("the slower of the two nodes' links is the limit, and other guests get the rest of the faster one", () => {
   const demands = [demand("far", Infinity, ["a", "slow"]), demand("near", Infinity, ["a", "b"])];
   const capacities = new Map([...link(), ["slow", 20 / 0.9]]);
   expect(limitsOf(demands, capacities)).toEqual({ far: 20, near: 80 });
 });
 
-test("where nothing is known of a link there is no limit", () => {
+test("a link of unknown capacity sets no limit", () => {
   expect(limitsOf([demand("web", Infinity)], new Map())).toEqual({});
   expect(limitsOf([demand("web", Infinity, ["b"]), demand("db", 1)])).toEqual({
     db: 100,
@@ -66,7 +66,7 @@ const someDemands = fc
   .array(fc.oneof(fc.double({ min: 0, max: 300, noNaN: true }), fc.constant(Infinity)), { minLength: 1, maxLength: 12 })
   .map((wanted) => wanted.map((bytesPerSecond, index) => demand(`guest-${index}`, bytesPerSecond)));
 
-test("whatever they want: a quiet guest is left alone, nobody starves, and together they fill the link and no more", () => {
+test("for any demands: an idle guest is not throttled, none starves, and the shares exactly fill the link", () => {
   fc.assert(
     fc.property(someDemands, (demands) => {
       const limits = shareLinks(demands, link());
@@ -76,7 +76,7 @@ test("whatever they want: a quiet guest is left alone, nobody starves, and toget
       const wanted = demands.reduce((sum, { bytesPerSecond }) => sum + bytesPerSecond, 0);
       expect(Math.min(...limits.values())).toBeGreaterThanOrEqual(equalShare - 1e-6);
       expect(total).toBeCloseTo(Math.min(100, wanted));
-      // Whoever gets less than it wants gets as much as anybody.
+      // A throttled guest gets as much as any other.
       const slowed = used.filter((each, index) => each < (demands[index]?.bytesPerSecond ?? 0) - 1e-6);
       slowed.forEach((each) => {
         expect(each).toBeCloseTo(Math.max(...used));
@@ -98,7 +98,7 @@ const sharing = (
   ...difference,
 });
 
-test("an agent takes the links of its node, and those of each peer for the guests that go there", () => {
+test("an agent uses its node's capacity, and each peer's capacity for the guests that replicate there", () => {
   const guests = [
     sharing("web", "node-b", { ownMiBPerSecond: 100, peerMiBPerSecond: 20 }, { isHeldTo: true }),
     sharing("mail", "node-b", { ownMiBPerSecond: 100, peerMiBPerSecond: 20 }, { isHeldTo: true }),
@@ -113,7 +113,7 @@ test("an agent takes the links of its node, and those of each peer for the guest
   expect(planLinkShares([sharing("web", "node-b", undefined, { isHeldTo: true })], "node-a").size).toBe(0);
 });
 
-test("an engine hears of a share that is there, gone, or has really changed", () => {
+test("an engine is notified when its share is set, removed or changes significantly", () => {
   expect(isOtherShare(undefined, undefined)).toBe(false);
   expect(isOtherShare(undefined, 100)).toBe(true);
   expect(isOtherShare(100, undefined)).toBe(true);

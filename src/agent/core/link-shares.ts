@@ -1,23 +1,23 @@
 /**
- * What each guest may put on the links of a node, so that one that changes much memory cannot make its neighbours wait: max-min
- * fair. Every guest may use what it needs up to an equal share; what is left is divided among those that want more.
+ * Max-min fair sharing of a node's link bandwidth, so that a guest that dirties much memory cannot delay the others.
+ * Every guest may use what it needs up to an equal share; the rest is divided among those that need more.
  *
- * A guest's own needs do not count for its own limit, which is what it could have if it wanted all it can get. So the limit of a
- * quiet guest leaves it room to become loud, down to the equal share and no further, and does not move while it does.
+ * A guest's limit is computed as if its own demand were unlimited. So an idle guest has headroom to grow until the
+ * others are down to an equal share, and its limit stays constant meanwhile.
  *
- * A guest uses the links of its node and those of its peer's node; the narrower one counts.
+ * A guest uses the links of its node and of its peer's node; the slower one is the limit.
  */
 import { type GuestAssignment } from "../../replication/core/assignment.ts";
 
 export type LinkDemand = {
   readonly guest: string;
-  /** What the guest sends now, in bytes per second; Infinity for a guest that is limited to its share. */
+  /** The current send rate, in bytes per second; Infinity for a guest that is limited to its share. */
   readonly bytesPerSecond: number;
   /** The nodes whose links the guest uses. A node without a declared capacity sets no limit. */
   readonly nodes: readonly string[];
 };
 
-/** Heartbeats, headers and the other direction's acknowledgements need some as well. */
+/** Leaves headroom for heartbeats, headers and the other direction's acknowledgements. */
 const SHARE_OF_CAPACITY = 0.9;
 
 /** The share of each guest in bytes per second, for guests that use a link whose capacity is known. */
@@ -56,7 +56,7 @@ function fillLinks(demands: readonly LinkDemand[], capacities: ReadonlyMap<strin
   return given;
 }
 
-/** Finds the level at which the links of each node are full if all rising guests go on to rise. */
+/** Finds the level at which the links of each node are full if all rising guests keep rising. */
 function findLevels(rising: readonly LinkDemand[], left: ReadonlyMap<string, number>): ReadonlyMap<string, number> {
   const counts = new Map<string, number>();
   rising.flatMap(({ nodes }) => nodes).forEach((node) => counts.set(node, (counts.get(node) ?? 0) + 1));
@@ -73,7 +73,7 @@ export type SharingGuest = {
 
 const MIB = 2 ** 20;
 
-/** How much each engine of `node` may send, in bytes per second. */
+/** Plans the send limit of each engine on `node`, in bytes per second. */
 export function planLinkShares(guests: readonly SharingGuest[], node: string): ReadonlyMap<string, number> {
   const declared = guests.flatMap(({ assignment: { peerNode, linkCapacity = {} } }) => [
     [node, linkCapacity.ownMiBPerSecond] as const,
@@ -94,13 +94,9 @@ export function planLinkShares(guests: readonly SharingGuest[], node: string): R
   return shareLinks(demands, capacities);
 }
 
-/**
- * A share changes a little all the time, with the traffic of other guests. Engines are told only of a change by more than this
- * part.
- */
+/** Shares fluctuate with other guests' traffic, so engines are notified only of changes larger than this fraction. */
 const WORTH_TELLING = 0.05;
 
-/** Whether an engine has to hear of its new share. */
 export function isOtherShare(told: number | undefined, now: number | undefined): boolean {
   return told === undefined || now === undefined ? told !== now : Math.abs(now - told) > WORTH_TELLING * told;
 }

@@ -48,24 +48,24 @@ test("each side gets its half: its own addresses, the peer's, and devices to loo
   });
 });
 
-test("a node that has known a record makes no first one, whatever the roles say", () => {
+test("a node that has seen a quorum record never creates an initial one, whatever the roles", () => {
   const sides = [buildReportedSide("node-a", buildReport({ term: 3 }))];
   const pair = parseGuestPair(buildGuestPair({}, { sides }), "object");
   const firstPrimaryOn = (node: string): string | undefined =>
     planPair(pair, { object, annotations: {}, recoveryDirectory }, node)?.assignment.firstPrimary;
   expect(firstPrimaryOn("node-a")).toBe("node-b");
-  // It has not heard of any, and it is not the one that the roles name.
+  // It has seen no record, and the roles do not name it.
   expect(firstPrimaryOn("node-b")).toBe("node-a");
 });
 
-test("disks that live in the pod are told apart", () => {
+test("pod-local disks are marked", () => {
   expect(plan("node-a", { disks: ["system", "settings"], podDisks: ["settings"] })?.assignment.disks).toEqual([
     { id: "system", device: "ua-system" },
     { id: "settings", device: "ua-settings", isOfPod: true },
   ]);
 });
 
-test("each node has its own ways to clients, and a whole copy is asked of both", () => {
+test("each node has its own uplinks, and a full resync is requested of both", () => {
   const { sides } = buildGuestPair()["spec"] as { readonly sides: readonly object[] };
   const spec = { sides: [{ ...sides[0], uplinks: ["eth0", "eth1"] }, sides[1]], fullResync: "2026-11-27" };
   expect(plan("node-a", spec)?.assignment).toMatchObject({ uplinks: ["eth0", "eth1"], fullResync: "2026-11-27" });
@@ -73,7 +73,7 @@ test("each node has its own ways to clients, and a whole copy is asked of both",
   expect(plan("node-b", spec)?.assignment.uplinks).toBeUndefined();
 });
 
-test("each node knows what its own links carry, and the peer's, where somebody has said it", () => {
+test("each node gets its own and the peer's link capacity, if declared", () => {
   const { sides } = buildGuestPair()["spec"] as { readonly sides: readonly object[] };
   const spec = { sides: [{ ...sides[0], linkMiBPerSecond: 1_000 }, sides[1]] };
   expect(plan("node-a", spec)?.assignment.linkCapacity).toEqual({ ownMiBPerSecond: 1_000 });
@@ -81,11 +81,11 @@ test("each node knows what its own links carry, and the peer's, where somebody h
   expect(plan("node-a")?.assignment).not.toHaveProperty("linkCapacity");
 });
 
-test("a node that is no side has nothing to do with it", () => {
+test("a node outside the pair gets no assignment", () => {
   expect(plan("node-c")).toBeUndefined();
 });
 
-test("what is wished for comes along", () => {
+test("the role request is included", () => {
   const annotations = { "twinrun.dev/failover-from": "node-a" };
   const planned = plan("node-a", { intent: "Release", roles: { term: 3, primary: "node-b" } }, annotations);
   expect(planned?.wish).toEqual({
@@ -102,7 +102,7 @@ test("what is wished for comes along", () => {
   });
 });
 
-test("an agent gets the whole order for recovery points, with the files that its pod has of the policy", () => {
+test("an agent gets the complete recovery order, with the policy's credential files in its pod", () => {
   const { policy, vault, objectiveSeconds, consistency, memory, tests, group, bandwidth, guest } = pairRecovery;
   const { assignment, wish } = plan("node-b", { recovery: pairRecovery }) ?? {};
   expect(assignment?.recovery).toEqual({

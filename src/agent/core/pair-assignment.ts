@@ -1,11 +1,11 @@
 /**
- * What a GuestPair means for one of its nodes: the assignment of its engine, and what is wished for besides.
+ * Conversion of a GuestPair into one node's engine assignment and role request.
  *
- * Both agents make their half from the same spec, so the names of disks and links and the order of both are equal on both sides;
- * addresses, and where a disk is, are each node's own.
+ * Both agents use the same spec, so disks and links have the same names and order on both sides. Addresses and disk
+ * locations are per node.
  *
- * A node that has once read the guest's record never makes a first one, whatever the roles say: if somebody deleted the record, a
- * second guest would come of it while the first one runs on the other node.
+ * A node that has ever read the guest's quorum record never creates an initial one, whatever the roles: if the record
+ * were deleted, that would boot a second guest while the first runs on the other node.
  */
 import { type GuestPair } from "../../api/guest-pair.ts";
 import { type OverrideRequest, parseOverrideRequest, requestAnnotations } from "../../api/requests.ts";
@@ -17,30 +17,30 @@ import { type RecoveryOrder } from "../../replication/core/journal/recovery-orde
 import { type GuestNotes, isPairPending, parseNotes, readNotedTerm } from "../../cluster/core/objects/guest-notes.ts";
 import { parseMacAddresses } from "../../api/mac-addresses.ts";
 
-/** The object that a guest comes from, as far as an agent writes to it. */
+/** Reference to the GuestPair whose status the agent writes. */
 export type PairObject = {
   readonly namespace: string;
   readonly name: string;
   readonly generation: number;
-  /** How old the newest recovery point may become; undefined where none are made. */
+  /** The RPO; undefined without disaster recovery. */
   readonly recoveryObjectiveSeconds?: number | undefined;
 };
 
-/** Wishes for a guest that its engine does not read at its start. */
+/** Requests for a guest that are not part of its engine's startup configuration. */
 export type RoleRequest = {
   readonly guest: string;
   readonly object: PairObject;
-  /** The roles count only if their term is later than that of the quorum's record. */
+  /** The roles apply only if their term is later than that of the quorum's record. */
   readonly roles: { readonly term: number; readonly primary: string };
-  /** The node whose QEMU is to be killed once, if it is the primary and in sync; undefined when nobody asks. */
+  /** The node whose QEMU is to be killed once, if it is the primary and in sync; undefined unless requested. */
   readonly failoverFrom: string | undefined;
-  /** Whether a guest that shut itself down is to start again. */
+  /** Start a guest that has shut itself down. */
   readonly isStartAsked: boolean;
-  /** An override of the quorum in favour of this node; undefined when nobody wants one. */
+  /** An override of the quorum in favour of this node; undefined unless requested. */
   readonly override?: OverrideRequest | undefined;
   /** The latest term of the quorum's record that either side has ever reported. */
   readonly latestTerm: number;
-  /** The quorum that is to be in force; undefined for a guest without quorums of its own. */
+  /** The desired active quorum; undefined for a guest without quorums of its own. */
   readonly quorumSeat?: QuorumSeat | undefined;
   /** The MAC addresses to filter unless this node is the primary (standby-filter.ts). */
   readonly filteredMacs?: readonly string[] | undefined;
@@ -52,8 +52,8 @@ export type PlannedGuest = {
 };
 
 /**
- * `annotations` and `object` come from the object's metadata; `recoveryDirectory` is on a disk of the node, for what is not at the
- * vault yet. Undefined when the node is no side of the pair, or the pair is still pending.
+ * `annotations` and `object` come from the object's metadata. `recoveryDirectory` is an on-disk directory for data not
+ * yet sent to the vault. Returns undefined if the node is not in the pair, or the pair is still pending.
  */
 export function planPair(
   { spec, status }: Pick<GuestPair, "spec" | "status">,

@@ -5,7 +5,7 @@ const up = (name: string): SeenLink => ({ name, alive: true, wasClosed: false })
 const silent = (name: string): SeenLink => ({ name, alive: false, wasClosed: false });
 const closed = (name: string): SeenLink => ({ name, alive: false, wasClosed: true });
 
-/** Looks once a second; each part lasts as many seconds as it says. Repairs are only told where something was wrong. */
+/** Polls once a second; each part lasts the given number of seconds. Repairs are listed only after a fault. */
 function watch(parts: readonly (readonly [seconds: number, links: readonly SeenLink[]])[]): readonly string[] {
   const told: string[] = [];
   let state: PeerWatch = [];
@@ -32,12 +32,12 @@ function watch(parts: readonly (readonly [seconds: number, links: readonly SeenL
 
 const both = [up("fast"), up("slow")];
 
-describe("of a peer", () => {
-  test("that was never heard nothing is said", () => {
+describe("a peer", () => {
+  test("that was never seen has no fault", () => {
     expect(watch([[120, [silent("fast"), silent("slow")]]])).toEqual([]);
   });
 
-  test("that falls silent on every link the host is out of service, and in service once it has been heard for a while", () => {
+  test("that is silent on every link has a host fault, which is repaired once heartbeats have resumed for a while", () => {
     const lost = [silent("fast"), silent("slow")];
     expect(
       watch([
@@ -48,7 +48,7 @@ describe("of a peer", () => {
     ).toEqual(["22 s: node-b host HostSilent", "70 s: node-b host works"]);
   });
 
-  test("whose host fell silent and resets the old connections as it comes back the host failed, not the agent", () => {
+  test("that was silent and resets its old connections on return had a host fault, not an agent fault", () => {
     const [lost, reset] = [
       [silent("fast"), silent("slow")],
       [closed("fast"), closed("slow")],
@@ -63,7 +63,7 @@ describe("of a peer", () => {
     ).toEqual(["22 s: node-b host HostSilent", "71 s: node-b host works"]);
   });
 
-  test("that comes and goes is one incident", () => {
+  test("that flaps is one incident", () => {
     const lost = [silent("fast"), silent("slow")];
     const flapping = [
       [5, lost],
@@ -78,7 +78,7 @@ describe("of a peer", () => {
     ]);
   });
 
-  test("whose agent is replaced nothing is said, unless it does not come back", () => {
+  test("whose agent is replaced has no fault, unless the agent does not return", () => {
     const gone = [closed("fast"), closed("slow")];
     expect(
       watch([
@@ -97,8 +97,8 @@ describe("of a peer", () => {
   });
 });
 
-describe("of a link", () => {
-  test("that fails while another works its own side is told, and when it is back for good", () => {
+describe("a link", () => {
+  test("that fails while another works is a fault of the local side until it is stable again", () => {
     const cut = [up("fast"), silent("slow")];
     expect(
       watch([
@@ -109,7 +109,7 @@ describe("of a link", () => {
     ).toEqual(["25 s: node-a link/slow LinkDown", "50 s: node-a link/slow works"]);
   });
 
-  test("that comes back a moment later than the others nothing is said", () => {
+  test("that recovers slightly later than the others has no fault", () => {
     const lost = [silent("fast"), silent("slow")];
     const late = [up("fast"), silent("slow")];
     expect(
@@ -122,7 +122,7 @@ describe("of a link", () => {
     ).toEqual(["22 s: node-b host HostSilent", "39 s: node-b host works"]);
   });
 
-  test("that never worked is told where another does", () => {
+  test("that never worked is reported if another one works", () => {
     expect(watch([[20, [up("fast"), silent("slow")]]])).toEqual(["5 s: node-a link/slow LinkDown"]);
   });
 });

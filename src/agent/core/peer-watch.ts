@@ -1,13 +1,13 @@
 /**
- * What the heartbeats between agents tell of the peers of a node, and of the links to them: which of them is out of service.
+ * Fault detection for a node's peers and links, from the heartbeats between agents.
  *
- * - A link is, once nothing came over it for a while during which another link to the same peer worked.
- * - The peer's host is, when every link to it fell silent without a word, for longer than a busy agent may take to answer. Whether
- *   it died or all its links did looks the same.
- * - The peer's agent is, when it said goodbye and stays away for longer than it takes to be replaced.
+ * - Link fault: the link has been silent for a while, although another link to the same peer works.
+ * - Host fault: all links to the peer went silent without being closed, for longer than a busy agent may take to
+ *   respond. A dead host cannot be distinguished from the loss of all its links.
+ * - Agent fault: the peer closed its connections and has been gone for longer than a replacement takes.
  *
- * What works again has to do so for a while before it counts as repaired, so that what flaps is one incident. A peer that was
- * never heard is none that was lost; its agent may not be there yet.
+ * A component counts as repaired only after it has worked for a while, so flapping is one incident. A peer that was
+ * never seen has no fault: its agent may not have started yet.
  */
 import { type Fault, type FaultComponent } from "../../replication/core/faults.ts";
 import { type FaultEvent, SETTLE_MS } from "../../cluster/core/faults/fault-log.ts";
@@ -15,12 +15,12 @@ import { type FaultEvent, SETTLE_MS } from "../../cluster/core/faults/fault-log.
 export type SeenLink = {
   readonly name: string;
   readonly alive: boolean;
-  /** The peer ended the connection itself: its host lives, or did so at that moment. */
+  /** The peer closed the connection, so its host was alive at that time. */
   readonly wasClosed: boolean;
 };
 export type SeenPeer = { readonly peer: string; readonly links: readonly SeenLink[] };
 
-/** A link as it is, and since when. */
+/** A link's state, and the time of its last change. */
 type Watched = {
   readonly name: string;
   readonly alive: boolean;
@@ -34,12 +34,12 @@ export type PeerWatch = readonly WatchedPeer[];
 export type PeerEvent = { readonly peer: string; readonly event: FaultEvent };
 export type PeerStep = { readonly watch: PeerWatch; readonly events: readonly PeerEvent[] };
 
-/** How long a host has to be silent after its links counted as dead. */
+/** Time for which all links must be down before the host counts as failed. */
 const HOST_SILENT_MS = 2_000;
 const LINK_DOWN_MS = 5_000;
 const AGENT_AWAY_MS = 30_000;
 
-/** Is called about once a second; `node` is the node that looks. */
+/** Call about once a second. `node` is the observing node. */
 export function stepPeers(
   watch: PeerWatch,
   seen: readonly SeenPeer[],
@@ -59,7 +59,7 @@ function watchLink(before: WatchedPeer | undefined, link: SeenLink, nowMs: numbe
   return {
     name: link.name,
     alive: link.alive,
-    // As the link was when it died: a host that boots resets connections of its earlier life, which says nothing about the fault.
+    // Keep the value from when the link died: a rebooted host resets its old connections, which says nothing about the fault.
     wasClosed: isSame ? known.wasClosed : link.wasClosed,
     sinceMs: isSame ? known.sinceMs : nowMs,
     wasHeard: link.alive || known?.wasHeard === true,
@@ -118,7 +118,7 @@ const sayAgent = ({ peer }: WatchedPeer): Verdict["fault"] => ({
   node: peer,
   component: "agent",
   code: "AgentSilent",
-  message: `the agent of ${peer} ended and has not come back for ${AGENT_AWAY_MS / 1_000} s`,
+  message: `the agent of ${peer} exited and has been down for ${AGENT_AWAY_MS / 1_000} s`,
 });
 
 function sayLink({ peer }: WatchedPeer, { name }: Watched, node: string): Verdict["fault"] {
@@ -127,6 +127,6 @@ function sayLink({ peer }: WatchedPeer, { name }: Watched, node: string): Verdic
     node,
     component,
     code: "LinkDown",
-    message: `nothing comes over ${name} from ${peer}, while another link works`,
+    message: `no heartbeats arrive over ${name} from ${peer}, while another link works`,
   };
 }

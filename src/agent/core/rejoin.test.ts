@@ -20,10 +20,10 @@ test.each<[string, Partial<PeerWord>, boolean]>([
   ["names another owner", { primaryNode: "node-b" }, false],
   ["is still booting", { state: "booting" }, false],
   ["rests as well", { role: "ended", state: "ended" }, false],
-])("a resting side whose peer %s", (_when, difference, expected) => {
+])("a shut-down side whose peer %s", (_when, difference, expected) => {
   expect(isToRejoin(rest, { ...alone, ...difference })).toBe(expected);
 });
 
-test("a side that does not know its term rests on: it may be the owner", () => {
+test("a side that does not know its term stays shut down: it may be the owner", () => {
   expect(isToRejoin({ ...rest, term: 0 }, alone)).toBe(false);
 });

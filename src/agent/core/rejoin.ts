@@ -1,21 +1,21 @@
 /**
- * Whether a side that rests, because its guest shut itself down, is needed as a standby again. The owner's node forgets the shutdown
- * when it reboots, and boots the guest; nothing tells the other side of that.
+ * Rejoin decision for a side that is idle because its guest shut itself down. When the owner's node reboots, it forgets
+ * the shutdown and boots the guest without notifying the other side, which is then needed as a standby again.
  *
- * The resting side decides this for itself. A start that is asked for in the GuestPair would reach the owner as well, and would boot
- * the guest whenever it is shut down while that request stands. A side that rejoins boots nothing, because it is not the owner: the
- * peer owns the guest in the term in which this side ended, or in a later one.
+ * The idle side decides this itself. A start request in the GuestPair would also reach the owner, and would boot the
+ * guest after every shutdown for as long as it is set. A rejoining side boots nothing, because the peer owns the guest
+ * in the term in which this side stopped, or in a later one.
  */
 import { type SideStatus } from "./side-status.ts";
 
-/** When a side began to rest, and the term of the quorum's record then; 0 if its engine knew none. */
+/** Time of the shutdown, and the quorum term at that time; 0 if the engine knew none. */
 export type SideRest = { readonly at: string; readonly term: number };
 
 export type PeerWord = Pick<SideStatus, "node" | "role" | "state" | "term" | "primaryNode" | "reportedAt">;
 
 /**
- * The owner's last report from before a shutdown says that it runs the guest, too, and stays if its node is lost. So only a report
- * counts that is later by more than clocks differ. A side that runs a guest reports at least once a minute.
+ * The owner's last report before a shutdown also shows the guest as running, and remains if its node is lost. So a
+ * report counts only if it is later by more than the clock skew. A primary reports at least once a minute.
  */
 const LATER_MS = 30_000;
 

@@ -1,9 +1,9 @@
 /**
- * When an agent does what a GuestPair wishes for.
+ * Planner for the role requests of a GuestPair.
  *
- * A change of sides waits until the owner is in sync with its peer; then its engine is asked once for the term that was wished
- * for (once more by each engine that comes after). A failover is carried out once for each time that it is asked for: who asks
- * takes the annotation away, and only then it may be asked for again. A guest that rests is started for as long as that is asked.
+ * A switchover waits until the owner is in sync with its peer, and is then requested once per term and engine process.
+ * A failover is performed once per request: the requester must remove the annotation before requesting another. A
+ * shut-down guest is started for as long as the start request is set.
  */
 import { type OverrideRequest } from "../../api/requests.ts";
 import { type EngineReport } from "../../replication/core/assignment.ts";
@@ -20,25 +20,25 @@ export type WishView = {
   /** Set while a migrator runs in the engine's place. */
   readonly migration?: Pick<MigrationReport, "override"> | undefined;
   readonly enginePid: number | null;
-  /** The key of the switchover that was asked for last; see {@link WishAction}. */
+  /** The key of the last requested switchover; see {@link WishAction}. */
   readonly askedKey: string | undefined;
   readonly hasFailedOver: boolean;
   /** The guest shut itself down. */
   readonly isResting: boolean;
-  /** How long ago the engine was last asked to put another quorum in force, in milliseconds. */
+  /** Time since the last request to switch the active quorum. */
   readonly movedBeforeMs: number;
-  /** How long ago the engine was last asked to override the quorum, in milliseconds. */
+  /** Time since the last request to override the quorum. */
   readonly forcedBeforeMs: number;
 };
 
 export type WishAction =
-  /** `key` tells this request from others. */
+  /** `key` identifies the request. */
   | { readonly tag: "requestSwitchover"; readonly key: string }
   | { readonly tag: "failGuest" }
   | { readonly tag: "startGuest" }
   | { readonly tag: "moveQuorum"; readonly to: QuorumSeat }
   | { readonly tag: "force"; readonly override: OverrideRequest }
-  /** The switchover was carried out or refused, so it is not asked for any more. */
+  /** The switchover has completed or was refused. */
   | { readonly tag: "forgetSwitchover" }
   | { readonly tag: "forgetFailover" };
 
@@ -47,7 +47,7 @@ export function planWish(view: WishView): readonly WishAction[] {
   return [...planSwitchover(view), ...planFailover(view), ...start, ...planQuorumMove(view), ...planOverride(view)];
 }
 
-/** Repeats the override until the record has it, because an engine may be away and an answer of the quorum may be lost. */
+/** Repeats the override until the record has it, because an engine may be down and the quorum's response may be lost. */
 function planOverride({ wish: { override }, report, migration, forcedBeforeMs }: WishView): readonly WishAction[] {
   const asked = report ?? migration;
   const isDue = asked !== undefined && forcedBeforeMs >= FORCE_AGAIN_MS;

@@ -8,6 +8,6 @@ test.each([
   ["that happens in an upgrade, whose operator knows of protocols", { isProtocolTaken: true }, false],
   ["its engines understand those of the first release", { protocol: 4 }, false],
   ["no other side of its guests has gone back yet", { reports: [{ peerRevision: 4 }, {}] }, false],
-])("an agent is in the way of a rollback if %s: %j %s", (_, change, blocks) => {
+])("an agent blocks a rollback if %s: %j %s", (_, change, blocks) => {
   expect(blocksRollback({ ...divided, ...change })).toBe(blocks);
 });

@@ -1,8 +1,9 @@
 /**
- * Whether this agent keeps a rollback to the first release from going on.
+ * Detection of an agent that blocks a rollback to the first release.
  *
- * That release's operator replaces an agent only while its guests are whole, which they cannot be between engines of two protocols.
- * It does replace an agent that has not been ready for a minute, so an agent that it would wait for says that it is not ready.
+ * That release's operator replaces an agent only while its guests are in sync, which is impossible between engines of
+ * different protocols. It does replace an agent that has been unready for a minute, so a blocking agent reports itself
+ * as not ready.
  */
 import { type EngineReport } from "../../replication/core/assignment.ts";
 import { FIRST_RELEASE_PROTOCOL } from "../../replication/core/messages.ts";
@@ -10,7 +11,7 @@ import { FIRST_RELEASE_PROTOCOL } from "../../replication/core/messages.ts";
 export type RollbackView = {
   /** The protocol version of this agent's engines. */
   readonly protocol: number;
-  /** Whether the API server took that in the last status. It does not with the first release's CustomResourceDefinitions. */
+  /** True if the API server accepted `protocol` in the last status. It does not with the first release's CRDs. */
   readonly isProtocolTaken: boolean;
   readonly reports: readonly Pick<EngineReport, "peerRevision">[];
 };

@@ -34,13 +34,13 @@ test("term and primary that were known stay known while a new engine has not rea
   });
 });
 
-test("which protocol the node's engines speak is said, and is news", () => {
+test("the engines' protocol version is reported, and a change is written at once", () => {
   const side = plan();
   expect(side.protocol).toBe(PROTOCOL_VERSION);
   expect(decideWrite(side, { ...side, protocol: undefined }, { sinceMs: 0 })).toBe("atOnce");
 });
 
-test("a fault of hardware is news, and stays out of the list that earlier releases read", () => {
+test("a hardware fault is written at once, and stays out of the list that earlier releases read", () => {
   const fault = { node: "node-a", part: "disk/sda@Slot_04", code: "DiskFailing", predictsLoss: true, since: EARLY };
   const hardwareFaults = [{ ...fault, message: "it fails its own check of health", remedy: "replace the disk" }];
   const side = plan({ hardwareFaults });
@@ -58,7 +58,7 @@ test("the dirty log is reported outside the field whose values earlier releases 
   expect(decideWrite(side, plan({ report: buildReport({ tracker: "none" }) }), { sinceMs: 0 })).toBe("atOnce");
 });
 
-test("why trackers were passed over is reported, within the limits of the API", () => {
+test("why trackers were skipped is reported, within the limits of the API", () => {
   const trackersPassedOver = ["dirtyLog: the shim is too old", `userfaultfd: ${"x".repeat(2_000)}`];
   const side = plan({ report: buildReport({ tracker: "softDirty", trackersPassedOver }) });
   expect(parseGuestPair(buildGuestPair({}, { sides: [side] }), "status").status?.sides?.[0]).toMatchObject({
@@ -77,14 +77,14 @@ describe("faults", () => {
   };
   const { records } = stepFaults([], failed, Date.parse(EARLY));
 
-  test("stand in the status as the API takes them, and are left out while there are none", () => {
+  test("appear in the status in the API's format, and are omitted while there are none", () => {
     const side = plan({ faults: records });
     const parsed = parseGuestPair({ ...buildGuestPair({}, { sides: [side] }) }, "status").status?.sides?.[0];
     expect(parsed?.faults).toEqual(records);
     expect(plan()).not.toHaveProperty("faults");
   });
 
-  test("are written at once when there is a new one or a repair, and with the figures when one is only counted", () => {
+  test("are written at once when there is a new one or a repair, and with the stats when only a count changes", () => {
     const before = plan({ faults: records });
     const again = stepFaults(records, failed, Date.parse(LATE)).records;
     const repaired = stepFaults(records, { ...failed, tag: "repaired" }, Date.parse(LATE)).records;
@@ -94,7 +94,7 @@ describe("faults", () => {
   });
 });
 
-test("that a guest is limited to its share of the links is news; how large the share is, is only a figure", () => {
+test("throttling to the link share is written at once, the size of the share with the stats", () => {
   const traffic = { bytesPerSecond: 40 * 2 ** 20, nodePeakBytesPerSecond: 90 * 2 ** 20 };
   const limited = (mib: number, isHeldTo = true): SideStatus =>
     plan({ traffic, report: buildReport({ linkShare: { bytesPerSecond: mib * 2 ** 20, isHeldTo } }) });
@@ -104,7 +104,7 @@ test("that a guest is limited to its share of the links is news; how large the s
   expect(decideWrite(limited(40), limited(45), { sinceMs: 0 })).toBe("no");
 });
 
-test("how a verification goes on is a figure, that it began or ended is news, and no engine makes it forgotten", () => {
+test("a verification's start and end are written at once, its progress with the stats, and its result outlives the engine", () => {
   const last = {
     at: EARLY,
     epoch: 7,
@@ -125,7 +125,7 @@ test("how a verification goes on is a figure, that it began or ended is news, an
   expect(parseGuestPair(item, "status").status?.sides?.[0]?.verification).toMatchObject({ percent: 50, last });
 });
 
-test("that somebody paused the guest, or let it go on, is news", () => {
+test("a manual pause or resume of the guest is written at once", () => {
   const [runs, paused] = [undefined, "Paused" as const].map((guestState) =>
     plan({ report: buildReport({ guestState }) }),
   );
@@ -179,7 +179,7 @@ describe("what is written", () => {
       view: { trouble: "x".repeat(5_000) },
       shows: { trouble: "x".repeat(1_024) },
     },
-  ])("$when: and the CRD takes it", ({ view, shows }) => {
+  ])("$when: and the CRD accepts it", ({ view, shows }) => {
     const side = plan(view);
     expect(side).toMatchObject(shows);
     const { status } = parseGuestPair(buildGuestPair({}, { sides: [side] }), "object");
@@ -210,7 +210,7 @@ describe("what is written", () => {
     });
   });
 
-  test("every disk and link is in it, also while nobody can say anything of them", () => {
+  test("every disk and link is listed, even while their state is unknown", () => {
     const none = plan({ report: buildReport({ role: "standby", state: "waiting", disks: [], links: [] }) });
     expect(none).toMatchObject({
       disks: [{ id: "disk0", syncPercent: 0, dirtyBytes: 0 }],
@@ -232,7 +232,7 @@ describe("what is written", () => {
     expect(later).toMatchObject({ takeoversCount: 1, lastTakeover: last });
   });
 
-  test("while no engine speaks, what the last one knew of the record stays", () => {
+  test("while no engine reports, what the last one knew of the record stays", () => {
     const side = plan({ report: null, supervision: "waiting" }, plan(), LATE);
     expect(side).toMatchObject({
       role: "starting",
@@ -272,7 +272,7 @@ describe("when it is written", () => {
       when: "figures change, a while ago",
       view: { report: figures },
       sinceMs: 15_000,
-      decision: "withFigures",
+      decision: "withStats",
     },
     {
       when: "the state changes",
@@ -331,28 +331,28 @@ describe("when it is written", () => {
     expect(decideWrite(plan(view, written, LATE), written, { sinceMs })).toBe(decision);
   });
 
-  test("who runs the guest says so once a minute, though nothing of it has changed", () => {
+  test("the primary writes once a minute even without a change", () => {
     const before = plan();
     expect(decideWrite(plan({}, before), before, { sinceMs: 59_000 })).toBe("no");
-    expect(decideWrite(plan({}, before), before, { sinceMs: 60_000 })).toBe("withFigures");
+    expect(decideWrite(plan({}, before), before, { sinceMs: 60_000 })).toBe("withStats");
     const waiting = plan({ report: buildReport(standby) });
     expect(decideWrite(plan({ report: buildReport(standby) }, waiting), waiting, { sinceMs: 600_000 })).toBe("no");
   });
 
-  test("a side that does not run the guest is in no hurry with figures", () => {
+  test("a side that does not run the guest writes stats less often", () => {
     const before = plan({ report: buildReport(standby) });
     const now = plan({ report: buildReport({ ...standby, epoch: 50 }) }, before, LATE);
     expect(decideWrite(now, before, { sinceMs: 61_000 })).toBe("no");
-    expect(decideWrite(now, before, { sinceMs: 301_000 })).toBe("withFigures");
+    expect(decideWrite(now, before, { sinceMs: 301_000 })).toBe("withStats");
   });
 
   const { checkpoint } = buildReport();
   test.each<{ when: string; report: Parameters<typeof buildReport>[0]; decision: string }>([
-    { when: "a figure doubles", report: { checkpoint: { ...checkpoint, perSecond: 50 } }, decision: "withFigures" },
+    { when: "a figure doubles", report: { checkpoint: { ...checkpoint, perSecond: 50 } }, decision: "withStats" },
     {
       when: "a figure falls to half",
       report: { checkpoint: { ...checkpoint, perSecond: 12 } },
-      decision: "withFigures",
+      decision: "withStats",
     },
     {
       when: "only a p99 doubles",
@@ -361,17 +361,17 @@ describe("when it is written", () => {
     },
     { when: "a figure wavers", report: { checkpoint: { ...checkpoint, perSecond: 30 } }, decision: "no" },
     { when: "a round trip doubles that is none", report: { links: [{ ...link, rttMs: 0.9 }] }, decision: "no" },
-    { when: "a copy comes along", report: { syncPercent: 98 }, decision: "withFigures" },
+    { when: "a copy comes along", report: { syncPercent: 98 }, decision: "withStats" },
     { when: "only the epoch moves", report: { epoch: 99 }, decision: "no" },
   ])("when $when it is written after 12 s: $decision; after a minute in any case", ({ report, decision }) => {
     const before = plan();
     const now = plan({ report: buildReport(report) }, before, LATE);
     expect(decideWrite(now, before, { sinceMs: 11_000 })).toBe("no");
     expect(decideWrite(now, before, { sinceMs: 13_000 })).toBe(decision);
-    expect(decideWrite(now, before, { sinceMs: 61_000 })).toBe("withFigures");
+    expect(decideWrite(now, before, { sinceMs: 61_000 })).toBe("withStats");
   });
 
-  test("a state that is only passed is written when it lasts", () => {
+  test("a transient state is written only if it persists", () => {
     const before = plan({ report: buildReport(standby) });
     const asking = plan({ report: buildReport({ ...standby, state: "asking" }) }, before);
     const alone = plan({ report: buildReport({ state: "alone", term: 4 }) }, before);
@@ -385,13 +385,13 @@ describe("when it is written", () => {
   });
 });
 
-test("a migration's phase is news, its progress is written every 2 s, and its machine outlasts the migrator", () => {
+test("a migration's phase is written at once, its progress every 2 s, and its machine outlasts the migrator", () => {
   const migrating = (migration: Partial<NonNullable<SideView["migration"]>>, before?: SideStatus) =>
     plan({ supervision: "migrating", report: null, migration: { attempt: "1", phase: "Disks", ...migration } }, before);
   const written = migrating({ machine: "{}", leftBytes: 9, secondsLeft: undefined });
   expect(written.liveProtection).toStrictEqual({ attempt: "1", phase: "Disks", machine: "{}", leftBytes: 9 });
   const later = migrating({ leftBytes: 5 }, written);
-  expect([1_000, 2_000].map((sinceMs) => decideWrite(later, written, { sinceMs }))).toEqual(["no", "withFigures"]);
+  expect([1_000, 2_000].map((sinceMs) => decideWrite(later, written, { sinceMs }))).toEqual(["no", "withStats"]);
   const moved = migrating({ phase: "Moved" }, written);
   expect([moved.liveProtection?.machine, decideWrite(moved, written, { sinceMs: 0 })]).toEqual(["{}", "atOnce"]);
   expect(migrating({ attempt: "2" }, written).liveProtection?.machine).toBeUndefined();

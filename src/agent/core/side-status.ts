@@ -1,15 +1,14 @@
 /**
- * What an agent writes of its side into a GuestPair's status, and whether it is worth writing now.
+ * Side status: builds this node's entry in a GuestPair's status, and rate-limits its writes.
  *
- * News is what somebody may act on: role, state, term, shape waited for, trouble, takeover, conditions by their reason, links by
- * whether they live, and whether the guest is limited to its share of them. It is written at once. Everything else is figures, which
- * an idle guest changes all the time: written from time to time by the side that runs the guest, and rarely by the other one; those
- * that only wavered can wait even longer, for whoever wants them to the second reads the metrics. A pair of which nothing is new
- * costs the API server, and the operator who reads it, hardly more than a write in a minute; one whose figures move costs a write
+ * Actionable changes are written at once: role, state, term, awaited shape, error, takeover, condition reasons, link
+ * liveness and throttling. Everything else is stats, which change constantly even for an idle guest. The primary writes
+ * them periodically and the other side rarely; mere jitter waits even longer, since the metrics have current values. A
+ * stable pair thus costs the API server and the operator about one write a minute, and one with changing stats a write
  * in ten seconds.
  *
- * States that a side only passes on its way to another are no news until they last: a takeover takes a fraction of a second, in
- * which the processors belong to the guest, and who reads its steps could do nothing about them.
+ * Transient states are written only if they persist: a takeover lasts a fraction of a second, during which the guest
+ * needs the CPUs, and no reader could act on its steps.
  */
 import { type Condition, GUEST_CONDITION_TYPES, type GuestConditionType } from "../../api/conditions.ts";
 import { type GuestPairStatus } from "../../api/guest-pair.ts";
@@ -33,7 +32,7 @@ export type SideStatus = NonNullable<GuestPairStatus["sides"]>[number];
 export type SideView = {
   readonly node: string;
   readonly observedGeneration: number;
-  /** How the agent supervises the guest: `ended`, `released`, or the name of what it does while no engine reports. */
+  /** The supervisor's state, which is reported as the side's state while no engine reports. */
   readonly supervision: string;
   readonly wantedShape: GuestShape | null;
   readonly trouble: string | null;
@@ -50,11 +49,11 @@ export type SideView = {
   readonly traffic?: { readonly bytesPerSecond: number; readonly nodePeakBytesPerSecond: number } | undefined;
   /** The report of the courier that sends the guest's recovery points from here. */
   readonly recovery?: CourierReport | undefined;
-  /** The report of the migration by which a guest that runs is protected. */
+  /** The report of the live protection migration. */
   readonly migration?: MigrationReport | undefined;
-  /** How old the newest recovery point may become. */
+  /** The RPO. */
   readonly recoveryObjectiveSeconds?: number | undefined;
-  /** Takeovers by this side that `before` does not contain yet. The last one has the time at which the guest went on. */
+  /** Takeovers by this side that `before` does not contain yet. The last one has the time at which the guest resumed. */
   readonly takeovers: {
     readonly count: number;
     readonly last: (NotedTakeover & { readonly at: string }) | undefined;
@@ -63,21 +62,21 @@ export type SideView = {
 
 const TEXT_MAX = 1_024;
 const MESSAGE_MAX = 4_096;
-/** States that a side passes on the way to its role. */
+/** States that a side passes through during a role change. */
 const PASSING_STATES: readonly string[] = ["asking", "activating", "leaving"];
 const PASSING_MS = 1_000;
 type Patience = { readonly movedMs: number; readonly waveredMs: number };
 const PRIMARY_PATIENCE: Patience = { movedMs: 12_000, waveredMs: 60_000 };
-/** A person waits for a migration, and looks at its progress. */
+/** Short, because a user watches a migration's progress. */
 const MIGRATION_PATIENCE_MS = 2_000;
 const OTHER_PATIENCE: Patience = { movedMs: 60_000, waveredMs: 300_000 };
-/** A figure has moved when it doubled or halved, a percentage when it changed; by one of its unit at least. */
+/** A value counts as changed if it differs by at least one unit and, unless it is a percentage, has doubled or halved. */
 const MOVED_FACTOR = 2;
 const MOVED_BY = 1;
 /** New recovery points cause at most one write in this time, however many there are. */
 const NEW_POINT_MS = 60_000;
 
-/** The whole item; `before` is what was written last, whoever wrote it. */
+/** Builds the complete entry. `before` is the last one written, by any agent. */
 export function planSideStatus(view: SideView, before: SideStatus | undefined, now: string): SideStatus {
   const { node, observedGeneration, wantedShape, takeovers } = view;
   const lastTakeover = takeovers.last ?? before?.lastTakeover;
@@ -112,7 +111,7 @@ function planCourier(
     : { courier: encodeCourierStatus(recovery, { objectiveSeconds, isLogFull, before: before?.courier }) };
 }
 
-/** What a migrator before the present one has told of the attempt is kept. */
+/** Retains what a previous migrator reported about the same attempt. */
 function planMigration({ migration }: SideView, before: SideStatus | undefined): Pick<SideStatus, "liveProtection"> {
   if (migration === undefined) {
     return {};
@@ -265,8 +264,8 @@ function encodeResync({ leftBytes, secondsLeft }: NonNullable<EngineReport["resy
 }
 
 /**
- * Every disk and link that there is, whatever an engine says of it: a list that was written once and is empty later is taken away
- * by server-side apply as a whole, and the status without it is refused.
+ * Lists every disk and link even without a report: server-side apply removes a list that becomes empty, and the API
+ * server rejects a status without it.
  */
 function planDisks(names: readonly string[], report: EngineReport | null): FigurePart["disks"] {
   return names.map((id) => {
@@ -305,7 +304,7 @@ const quantilesOf = ({ p50Ms, p99Ms, maxMs }: DurationFigures): { p50Ms: number;
   maxMs: round(maxMs),
 });
 
-/** Two decimals are enough: more would make noise look like news. */
+/** Two decimals are enough: more would make noise look like a change. */
 const round = (value: number): number => Math.max(0, Math.round(value * 100) / 100);
 
 /** All conditions in the order of the list. `lastTransitionTime` changes only together with `status`. */
@@ -335,10 +334,10 @@ function findCondition(
     return {
       status: "False",
       reason: "Unprotected",
-      message: `this side is ${supervision}`,
+      message: `this replica is ${supervision}`,
     };
   }
-  const message = trouble ?? `no engine of this guest reports; the agent is ${supervision}`;
+  const message = trouble ?? `the VM's engine is not reporting; the agent is ${supervision}`;
   return {
     status: "Unknown",
     reason: "NotReported",
@@ -346,13 +345,13 @@ function findCondition(
   };
 }
 
-export type WriteDecision = "atOnce" | "withFigures" | "no";
+export type WriteDecision = "atOnce" | "withStats" | "no";
 
 export const isPassing = ({ state }: Pick<SideStatus, "state">): boolean => PASSING_STATES.includes(state);
 
 /**
  * Decides whether to write a new status. `sinceMs` is how long ago the last one was written, `passingMs` how long the side has
- * been in a passing state.
+ * been in a transient state.
  */
 export function decideWrite(
   now: SideStatus,
@@ -369,21 +368,21 @@ export function decideWrite(
 
 const decideProgress = (now: SideStatus, written: SideStatus, sinceMs: number): WriteDecision | undefined =>
   sinceMs >= MIGRATION_PATIENCE_MS && now.liveProtection?.leftBytes !== written.liveProtection?.leftBytes
-    ? "withFigures"
+    ? "withStats"
     : undefined;
 
 function decideFigures(now: SideStatus, written: SideStatus, sinceMs: number): WriteDecision {
   const patience = now.role === "primary" ? PRIMARY_PATIENCE : OTHER_PATIENCE;
   if (now.role === "primary" && sinceMs >= patience.waveredMs) {
-    return "withFigures"; // The write itself shows that the primary is still there.
+    return "withStats"; // The write itself shows that the primary is still there.
   }
   if (sinceMs >= NEW_POINT_MS && findNewestPoint(now) !== findNewestPoint(written)) {
-    return "withFigures";
+    return "withStats";
   }
   if (sinceMs < patience.movedMs || encodeFigures(now) === encodeFigures(written)) {
     return "no";
   }
-  return sinceMs >= patience.waveredMs || haveMoved(listFigures(now), listFigures(written)) ? "withFigures" : "no";
+  return sinceMs >= patience.waveredMs || haveMoved(listFigures(now), listFigures(written)) ? "withStats" : "no";
 }
 
 const findNewestPoint = ({ courier }: SideStatus): number | undefined => courier?.points[0]?.number;
@@ -413,7 +412,7 @@ function encodeNews(side: SideStatus): string {
 const encodeMigrationNews = ({ liveProtection: told }: SideStatus): unknown =>
   told && [told.attempt, told.phase, told.message, told.machine];
 
-/** Points come and go; that they are late, or why, is for somebody to act on. */
+/** New points are routine. Only their lateness and its cause are actionable. */
 const encodeCourierNews = ({ courier, role }: SideStatus): unknown =>
   courier && [
     courier.fresh,
@@ -433,7 +432,7 @@ function encodeFigures(side: SideStatus): string {
 
 type Figures = { readonly percents: readonly number[]; readonly measures: readonly number[] };
 
-/** Figures that stay about the same while nothing happens. Maxima do not, and neither does the p99 of a few checkpoints. */
+/** Stats that are stable for an idle guest. Maxima are not, and neither is the p99 of a few checkpoints. */
 function listFigures({ disks, links, syncPercent, verification, ...measured }: SideStatus): Figures {
   return {
     percents: [syncPercent, verification?.percent ?? 0, ...disks.map((disk) => disk.syncPercent)],

@@ -1,12 +1,12 @@
 /**
- * Which guests to hand over because their clients cannot reach them here, though they run well.
+ * Switchover planning for healthy guests that clients cannot reach because an uplink of this node is down.
  *
- * A guest goes when this node's uplink has been down for long enough to be no flap, the peer's agent says that its own
- * uplinks are up, and the standby is in sync: then a hand-over costs the clients a moment. In any other case it stays,
- * for the peer could not serve them better. A hand-over that was refused is asked for again, but not at once.
+ * A guest moves if the uplink has been down for longer than a flap, the peer's agent reports its uplinks as up, and the
+ * standby is in sync; clients then see only a short pause. Otherwise it stays, because the peer could not serve them
+ * better. A refused switchover is retried after a delay.
  */
 export type UplinkView = {
-  /** How long an uplink of this node has been down; 0 while all are up. */
+  /** Time for which an uplink of this node has been down; 0 while all are up. */
   readonly downForMs: number;
   readonly guests: readonly GuestOnUplink[];
 };
@@ -14,9 +14,9 @@ export type UplinkView = {
 export type GuestOnUplink = {
   readonly guest: string;
   readonly isProtectedPrimary: boolean;
-  /** Whether the uplinks of the peer work, as its agent said last; undefined while the peer is silent. */
+  /** The state of the peer's uplinks as last reported; undefined while the peer is silent. */
   readonly peerUplinksUp: boolean | undefined;
-  /** How long ago a hand-over was last asked for, in milliseconds. */
+  /** Time since the last switchover request. */
   readonly askedBeforeMs: number;
 };
 

@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { stepUplinks, type UplinkWatch } from "./uplink-watch.ts";
 
-/** Looks four times a second, as the agent does; each part lasts as many milliseconds as it says. */
+/** Polls four times a second, like the agent; each part lasts the given number of milliseconds. */
 function watch(parts: readonly (readonly [ms: number, up: boolean])[]): readonly string[] {
   const told: string[] = [];
   let state: UplinkWatch = [];
@@ -16,7 +16,7 @@ function watch(parts: readonly (readonly [ms: number, up: boolean])[]): readonly
   return told;
 }
 
-test("one that was down and is no uplink any more is out of service no longer", () => {
+test("the fault of an uplink ends when the uplink is removed from the configuration", () => {
   const step = (before: UplinkWatch, nowMs: number, names = ["lan"]) =>
     stepUplinks(
       before,

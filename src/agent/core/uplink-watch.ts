@@ -1,12 +1,9 @@
-/**
- * Which uplinks of this node are out of service. A moment without is no fault, and a moment with one is no repair. One that is no
- * uplink of the node any more is no fault either.
- */
+/** Debounced fault detection for this node's uplinks. The fault of an uplink also ends when it is no longer configured. */
 import { FLAP_MS } from "./uplink-hand-over.ts";
 import { type FaultEvent, SETTLE_MS } from "../../cluster/core/faults/fault-log.ts";
 
 export type SeenUplink = { readonly name: string; readonly up: boolean };
-/** An uplink as it is, and since when. */
+/** An uplink's state, and the time of its last change. */
 type Watched = SeenUplink & { readonly sinceMs: number; readonly isTold: boolean };
 export type UplinkWatch = readonly Watched[];
 export type UplinkStep = { readonly watch: UplinkWatch; readonly events: readonly FaultEvent[] };

@@ -1,10 +1,9 @@
 /**
- * What the agent needs of whoever starts QEMU: the agent itself on a plain host (local-launcher.ts), KubeVirt's launcher pods
- * under Kubernetes, where the agent waits for them (pod-launcher.ts).
+ * QEMU launcher interface. On a plain host the agent starts QEMU itself (local-launcher.ts); on Kubernetes it waits for
+ * KubeVirt's launcher pods (pod-launcher.ts).
  *
- * Contract: per guest there is at most one living QEMU after any of these calls has returned, and none that nobody
- * knows. Calls for one guest come one at a time. A QEMU that was reported once and is gone without `kill` having been
- * called is reported through `onDied`, exactly once.
+ * After any call returns, a guest has at most one live QEMU and no untracked one. Calls for one guest are serialized.
+ * If a returned QEMU exits without `kill`, `onDied` is called exactly once.
  */
 import { Failure } from "../../lib/failure.ts";
 import {
@@ -15,18 +14,18 @@ import {
   type QemuOrigin,
 } from "../../replication/core/assignment.ts";
 
-/** A living QEMU, and what it was started with: that may be older than the assignment of today. */
+/** A live QEMU and its startup configuration, which may be older than the current assignment. */
 export type LaunchedGuest = {
   readonly found: FoundGuest;
   readonly qemu: QemuOrigin;
   readonly disks: readonly DiskAssignment[];
 };
 
-/** What a start may have to wait for, for as long as it takes. */
+/** Controls for a start that may wait indefinitely. */
 export type LaunchWait = {
   /** Ends the wait with a {@link LaunchFailure} StartCancelled. */
   readonly signal: AbortSignal;
-  /** Called when there is something to wait for that only others can bring about. */
+  /** Called while the start waits for an external event, such as a new pod. */
   readonly onWaiting: () => void;
   /** Returns the current value, because the pod is usually created during the wait. Default: that of the given assignment. */
   readonly readLauncherPods?: () => GuestAssignment["launcherPods"];
@@ -34,20 +33,16 @@ export type LaunchWait = {
 
 export interface GuestLauncher {
   /**
-   * Whether a guest that is not assigned here any more loses its QEMU. Where others start QEMU they also end it: a guest must
-   * not die because an object could not be seen.
+   * True if an unassigned guest's QEMU is killed. False for pods: a guest must not die because an API object was invisible.
    */
   readonly ownsGuests: boolean;
   /** Guests that have or may have a QEMU here, assigned or not, which is this launcher's to remove. */
   listGuests(): readonly string[];
-  /**
-   * The guest's QEMU that is alive, if any; removes what is left of one that is not known to be in order. Throws while it
-   * cannot tell.
-   */
+  /** Returns the guest's live QEMU, if any, and cleans up stray ones. Throws while the state cannot be determined. */
   adopt(assignment: GuestAssignment): Promise<LaunchedGuest | undefined>;
   /** Starts a QEMU in place of whatever ran. Throws {@link LaunchFailure}. */
   start(assignment: GuestAssignment, as: GuestShape, wait: LaunchWait): Promise<LaunchedGuest>;
-  /** Returns when no QEMU of this guest is left that anybody was told of. */
+  /** Resolves when every QEMU that was returned for this guest is gone. */
   kill(guest: string): Promise<void>;
   onDied: (guest: string, pid: number) => void;
   /** Stops watching; kills nothing. */

@@ -1,12 +1,11 @@
 /**
- * The QEMU of one guest: adopts the one that runs, and starts and kills on its engine's demand.
+ * QEMU lifecycle of one guest: adopts a running QEMU, and starts and kills QEMUs at the engine's request.
  *
  * Invariants:
- * - At most one QEMU of the guest at any time. They are started and killed in a queue, one thing at a time, and a demand of an
- *   engine that has ended meanwhile is dropped.
+ * - A guest has at most one QEMU. Starts and kills are queued, and requests of an engine that has exited are dropped.
  * - A QEMU is started with the disks and arguments that its engine was given, whatever has been assigned since.
- * - A QEMU that waits for its state goes from one engine to the next, unless other disks or arguments are assigned by now.
- * - A wait for a QEMU that others start keeps nothing else waiting: it ends when its engine ends, or does not want it any more.
+ * - A QEMU that waits for incoming state is passed to the next engine, unless the assigned disks or arguments have changed.
+ * - Waiting for a pod blocks nothing else: the wait ends when the engine exits or withdraws its request.
  */
 import { mkdirSync } from "node:fs";
 import { messageOf } from "../../lib/failure.ts";
@@ -25,27 +24,27 @@ import { readRunState } from "../../platform/qemu/qmp-query.ts";
 
 export type GuestSupplyOptions = {
   readonly launcher: GuestLauncher;
-  /** Returns the guest's assignment of the moment. */
+  /** Returns the guest's current assignment. */
   readonly assignment: () => GuestAssignment;
   readonly runDirectory: string;
   readonly log: Log;
   /** Called when a property of the supply has changed. */
   readonly onChanged: () => void;
-  /** Called with a sentence for people when something failed. */
+  /** Called with a user-facing message when something failed. */
   readonly onTrouble: (trouble: string) => void;
 };
 
-/** What an engine asks for. */
+/** An engine's request for a QEMU. */
 export type GuestDemand = {
   readonly as: GuestShape;
-  /** Whether a new QEMU is wanted even if one runs. */
+  /** Start a new QEMU even if one is running. */
   readonly fresh: boolean;
-  /** False once the engine that asked has ended. */
+  /** Returns false once the requesting engine has exited. */
   readonly isWanted: () => boolean;
   readonly answer: (message: Extract<AgentMessage, { readonly tag: "guestFound" | "guestFailed" }>) => void;
 };
 
-/** What a QEMU is started with. */
+/** A QEMU's startup configuration. */
 type Origin = { readonly qemu: QemuOrigin; readonly disks: readonly DiskAssignment[] };
 
 /** The run state of a QEMU that has waited since it was started as a standby. */
@@ -55,11 +54,11 @@ const MONITOR_TIMEOUT_MS = 2_000;
 export class GuestSupply {
   readonly #options: GuestSupplyOptions;
   #launched: LaunchedGuest | undefined;
-  /** What the latest engine was given. */
+  /** The origin given to the latest engine. */
   #pinned: Origin | undefined;
   #launching: AbortController | undefined;
   #awaited: GuestShape | undefined;
-  /** The QEMU that was killed because somebody asked for that. */
+  /** The QEMU that was killed on request. */
   #failedPid: number | undefined;
   #queue: Promise<void> = Promise.resolve();
 
@@ -72,25 +71,25 @@ export class GuestSupply {
     return this.#launched?.found;
   }
 
-  /** What the QEMU that runs was started with, or the next one will be: an engine must not know other disks than its QEMU has. */
+  /** The configuration of the running QEMU, or else of the next one. An engine's disks must match those of its QEMU. */
   get origin(): Origin {
     const { qemu, disks } = this.#launched ?? this.#pinned ?? this.#options.assignment();
     return { qemu, disks };
   }
 
-  /** Returns the origin for a new engine, which holds for every QEMU that this engine asks for. */
+  /** Returns the origin for a new engine, which applies to every QEMU that it requests. */
   pinOrigin(): Origin {
     const { qemu, disks } = this.#launched ?? this.#options.assignment();
     this.#pinned = { qemu, disks };
     return this.#pinned;
   }
 
-  /** Whether the assignment asks for another QEMU or other disks than the guest has. */
+  /** True if the assigned QEMU arguments or disks differ from those of the running QEMU. */
   get hasPendingChange(): boolean {
     return this.#launched !== undefined && this.#isOutdated(this.#launched);
   }
 
-  /** Whether there is no QEMU, and only a new engine would get one with what is assigned now. */
+  /** True if there is no QEMU, and only a new engine would get one with the current assignment. */
   get needsNewEngine(): boolean {
     return this.#launched === undefined && this.#isOutdated(this.origin);
   }
@@ -100,22 +99,24 @@ export class GuestSupply {
     return JSON.stringify([qemu, disks]) !== JSON.stringify([origin.qemu, origin.disks]);
   }
 
-  /** The kind of QEMU that only others can start, for as long as it is waited for. */
+  /** The shape of the QEMU pod that is being waited for. */
   get awaited(): GuestShape | undefined {
     return this.#awaited;
   }
 
-  /** Whether the guest has lost its QEMU because somebody asked for that, and has no other one yet. */
+  /** True from a requested kill until the guest has a new QEMU. */
   get wasFailed(): boolean {
     return this.#failedPid !== undefined;
   }
 
-  /** Resolves when all that was asked for so far is done. */
+  /** Resolves when all queued operations are done. */
   get settled(): Promise<void> {
     return this.#queue;
   }
 
-  /** Finds the QEMU that runs already. False while nobody can know: an engine that takes a guest for gone has its QEMU killed. */
+  /**
+   * Adopts a running QEMU. Returns false while its state is unknown: an engine that assumed it was gone would have it killed.
+   */
   async adopt(): Promise<boolean> {
     const { launcher, assignment, runDirectory, log } = this.#options;
     let isKnown = false;
@@ -131,8 +132,8 @@ export class GuestSupply {
   }
 
   /**
-   * To be called before an engine starts, which will take a QEMU that waits for as good as a new one. Where that would have other
-   * disks or arguments it is killed. Resolves when all that was asked for before is done as well.
+   * Kills a waiting standby QEMU with outdated disks or arguments. Call before starting an engine, which treats such a
+   * QEMU as new. Resolves after all previously queued operations.
    */
   renewWaiting(): Promise<void> {
     return this.#enqueue(async () => {
@@ -141,20 +142,20 @@ export class GuestSupply {
         return;
       }
       if ((await readRunState(found.qmpPath, MONITOR_TIMEOUT_MS)) === WAITING_STATE) {
-        this.#options.log.info({ pid: found.pid }, "a QEMU that waits makes room for one with what is assigned now");
+        this.#options.log.info({ pid: found.pid }, "replacing a waiting QEMU because the assignment has changed");
         this.#launched = undefined;
         await this.#options.launcher.kill(this.#options.assignment().guest);
       }
     });
   }
 
-  /** Provides the QEMU that an engine asks for. It takes the place of one that is still being started. */
+  /** Provides a QEMU for an engine, and cancels any start in progress. */
   provide(demand: GuestDemand): void {
     this.cancel();
     void this.#enqueue(() => this.#provide(demand));
   }
 
-  /** Gives up the start of a QEMU that is under way. */
+  /** Aborts a start in progress. */
   cancel(): void {
     this.#launching?.abort();
   }
@@ -170,7 +171,7 @@ export class GuestSupply {
     });
   }
 
-  /** Kills the QEMU as a fault would: whatever follows is the engine's affair. False when there is none. */
+  /** Kills QEMU to simulate a fault, to which the engine reacts. Returns false if there is no QEMU. */
   fail(): boolean {
     const { found } = this;
     if (found === undefined) {
@@ -216,7 +217,7 @@ export class GuestSupply {
       });
       this.#failedPid = undefined;
       const { found } = this.#launched;
-      log.info({ pid: found.pid, as }, "a QEMU is there");
+      log.info({ pid: found.pid, as }, "QEMU is ready");
       answer({ tag: "guestFound", started: true, ...found });
     } catch (error) {
       this.#whenNotStarted(error, answer);
@@ -227,7 +228,7 @@ export class GuestSupply {
     }
   }
 
-  /** Tells the engine that its QEMU was not started, unless the start was cancelled: then nobody waits for it. */
+  /** Notifies the engine of a failed start, unless the start was cancelled. */
   #whenNotStarted(error: unknown, answer: GuestDemand["answer"]): void {
     if (error instanceof LaunchFailure && error.detail.code === "StartCancelled") {
       return;
@@ -236,10 +237,10 @@ export class GuestSupply {
     answer({ tag: "guestFailed", message });
   }
 
-  /** Runs after everything that was put into the queue before. A failure is told: the queue goes on. */
+  /** Runs after all previously queued operations. An error is reported and does not stop the queue. */
   #enqueue(work: () => Promise<void>): Promise<void> {
     this.#queue = this.#queue.then(work).catch((error: unknown) => {
-      this.#noteTrouble(error, "cannot carry out what the engine needs");
+      this.#noteTrouble(error, "a QEMU operation for the engine failed");
     });
     return this.#queue;
   }

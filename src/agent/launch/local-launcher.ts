@@ -1,12 +1,12 @@
 /**
- * Starts QEMU on this host as a process that outlives the agent.
+ * Local launcher: starts QEMU on this host as a process that outlives the agent.
  *
  * Files in the guest's run directory (all gone when its QEMU is gone, except the log):
  *
- *   qemu.json   {version: 1, bootId, pid, startTime, startedAs, argsHash, qemu, disks}: written before anybody is told of
+ *   qemu.json   {version: 1, bootId, pid, startTime, startedAs, argsHash, qemu, disks}: written before an engine is given
  *               the QEMU, so one without this file has never run a guest instruction that mattered and is killed
  *   qmp.sock    QEMU's monitor
- *   qemu.log    what QEMU prints; cut when it grows beyond 4 MiB, the last part is kept in qemu.log.1
+ *   qemu.log    QEMU's output; rotated when it grows beyond 4 MiB, the last part is kept in qemu.log.1
  *
  * QEMU gets an environment made for it: TWINRUN_GUEST, TWINRUN_NODE and TWINRUN_RUN_DIRECTORY mark it as ours (strays are
  * found by them; the run directory keeps apart what belongs to other agents of this host), LD_PRELOAD loads the shim. It
@@ -69,7 +69,7 @@ const SOCKET_PATH_BYTES_MAX = 107;
 const LONGEST_SOCKET_NAME = "qmp-migration-in.sock";
 const START_TIMEOUT_MS = 30_000;
 const LOOK_FOR_SOCKET_MS = 5;
-/** A QEMU that is still busy after this time is asked all the same. */
+/** A QEMU that is still busy after this time is probed anyway. */
 const SETTLE_MS = 5_000;
 const WATCH_MS = 500;
 const LOG_BYTES_MAX = 4 * 1024 * 1024;
@@ -81,7 +81,7 @@ export class LocalLauncher implements GuestLauncher {
 
   readonly #options: LocalLauncherOptions;
   readonly #bootId = readBootId();
-  /** Every QEMU that somebody was told of and that nobody saw go. */
+  /** The QEMUs that were returned to callers and have not been seen to exit. */
   readonly #known = new Map<string, LaunchedGuest>();
   readonly #watch: NodeJS.Timeout;
   #watchesCount = 0;
@@ -120,7 +120,7 @@ export class LocalLauncher implements GuestLauncher {
   async start(assignment: GuestAssignment, as: GuestShape): Promise<LaunchedGuest> {
     const { guest, qemu, disks } = assignment;
     if (qemu.tag !== "local") {
-      const says = `${guest} is started by others (${qemu.tag}), but this agent works without a cluster`;
+      const says = `${guest} is started externally (${qemu.tag}), but this agent runs without a cluster`;
       throw new LaunchFailure({ code: "WrongOrigin", origin: qemu.tag }, says);
     }
     await this.kill(guest);
@@ -186,7 +186,9 @@ export class LocalLauncher implements GuestLauncher {
     }
   }
 
-  /** QEMU writes with O_APPEND, so after the cut it goes on at the new end. A few lines may fall between copy and cut. */
+  /**
+   * QEMU writes with O_APPEND, so it continues at the new end. A few lines may be lost between the copy and the truncation.
+   */
   async #cutLog(path: string): Promise<void> {
     try {
       if (statSync(path).size > LOG_BYTES_MAX) {
@@ -194,14 +196,14 @@ export class LocalLauncher implements GuestLauncher {
         await truncate(path, 0);
       }
     } catch (error) {
-      this.#options.log.warn({ error, path }, "cannot cut QEMU's log");
+      this.#options.log.warn({ error, path }, "cannot rotate QEMU's log");
     }
   }
 
   #prepareDirectory(guest: string): void {
     const longest = this.#pathOf(guest, LONGEST_SOCKET_NAME);
     if (Buffer.byteLength(longest) > SOCKET_PATH_BYTES_MAX) {
-      const says = `${longest} is too long for a unix socket: choose a runDirectory or guest name shorter by ${Buffer.byteLength(longest) - SOCKET_PATH_BYTES_MAX}`;
+      const says = `${longest} is too long for a unix socket: choose a runDirectory or VM name shorter by ${Buffer.byteLength(longest) - SOCKET_PATH_BYTES_MAX}`;
       throw new LaunchFailure({ code: "PathTooLong", path: longest, bytesMax: SOCKET_PATH_BYTES_MAX }, says);
     }
     mkdirSync(this.#pathOf(guest, ""), { recursive: true, mode: 0o700 });
@@ -247,8 +249,8 @@ export class LocalLauncher implements GuestLauncher {
   }
 
   /**
-   * QEMU opens its monitor early, and a thread of its own greets on it; commands are answered by the main thread, and so
-   * only once the machine is built. Asking takes the monitor for a moment; whoever connects next waits in its backlog.
+   * QEMU opens its monitor early and sends the greeting from a separate thread, but the main thread executes commands
+   * only once the machine is built. The probe occupies the monitor briefly; the next client waits in the backlog.
    */
   async #untilAnswering(guest: string, binary: string, child: ChildProcess): Promise<void> {
     let spawnError: Error | undefined;
@@ -264,14 +266,14 @@ export class LocalLauncher implements GuestLauncher {
     while (!existsSync(qmpPath) || isBusy() || !(await hasAnswered(qmpPath, deadlineMs))) {
       await sleep(LOOK_FOR_SOCKET_MS);
       if (spawnError !== undefined) {
-        const says = `cannot run ${binary} (${spawnError.message}): install QEMU or correct qemu.binary of guest ${guest}`;
+        const says = `cannot run ${binary} (${spawnError.message}): install QEMU or correct qemu.binary of VM ${guest}`;
         throw new LaunchFailure({ code: "BinaryMissing", binary }, says, { cause: spawnError });
       }
       if (child.exitCode !== null || child.signalCode !== null) {
         await this.#failed(guest, child);
       }
       if (monotonicMs() > deadlineMs) {
-        const says = `QEMU of ${guest} answered on no monitor within ${START_TIMEOUT_MS / 1000} s; see ${this.#pathOf(guest, "qemu.log")}`;
+        const says = `QEMU of ${guest} did not respond on its monitor within ${START_TIMEOUT_MS / 1000} s; see ${this.#pathOf(guest, "qemu.log")}`;
         throw new LaunchFailure({ code: "StartTimedOut", afterMs: START_TIMEOUT_MS }, says);
       }
     }
@@ -284,7 +286,7 @@ export class LocalLauncher implements GuestLauncher {
     const path = this.#pathOf(guest, "qemu.log");
     const lastLines = readLastLines(path);
     const status = child.signalCode ?? `status ${child.exitCode ?? "unknown"}`;
-    const says = `QEMU of ${guest} ended with ${status} while starting; correct qemu.args. Its last words (all in ${path}): ${lastLines}`;
+    const says = `QEMU of ${guest} ended with ${status} while starting; correct qemu.args. Its last output (full log in ${path}): ${lastLines}`;
     throw new LaunchFailure({ code: "EndedAtStart", status, lastLines }, says);
   }
 
@@ -292,7 +294,7 @@ export class LocalLauncher implements GuestLauncher {
     const marker = `TWINRUN_GUEST=${guest}`;
     const strays = listEnvironments((environment) => environment.includes(marker) && this.#isOurs(environment));
     for (const { identity } of strays) {
-      // Programs that the known QEMU itself started have its environment, and its session.
+      // Processes that the known QEMU itself started have its environment, and its session.
       if (except === undefined || readSession(identity.pid) !== except.pid) {
         this.#options.log.info({ guest, pid: identity.pid }, "killing a QEMU");
         await killProcess(identity, this.#options.log);
@@ -320,7 +322,7 @@ export class LocalLauncher implements GuestLauncher {
 
   #readState(guest: string): StateFile | undefined {
     const state = readStateFile(this.#statePath(guest)) as Partial<StateFile> | undefined;
-    // Only we write this file, and whole; what may differ is the version and the boot.
+    // Only the agent writes this file, atomically, so only the version and boot ID need checking.
     return state?.version === STATE_VERSION && state.bootId === this.#bootId ? (state as StateFile) : undefined;
   }
 
@@ -343,7 +345,7 @@ function readMarkedGuest({ environment }: MarkedProcess): string {
   return environment.find((entry) => entry.startsWith("TWINRUN_GUEST="))?.slice("TWINRUN_GUEST=".length) ?? "";
 }
 
-/** False when the socket was closed without an answer. */
+/** False when the socket was closed without a response. */
 function hasAnswered(qmpPath: string, deadlineMs: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(qmpPath);

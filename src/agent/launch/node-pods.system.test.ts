@@ -54,7 +54,7 @@ describe("the pod of a process", () => {
     expect(findPodOf(pid, roots.logs, roots.proc)).toEqual(pod);
   });
 
-  test("is none of one that kubelet did not start, such as this one", () => {
+  test("is undefined for a process that kubelet did not start, such as this one", () => {
     expect(findPodOf(process.pid, roots.logs)).toBeUndefined();
   });
 });

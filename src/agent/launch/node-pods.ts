@@ -1,6 +1,6 @@
 /**
- * Which pod a process of this node is in, told by what the pod itself cannot choose: its cgroup, whose name has the pod's uid, and
- * the directory that kubelet makes for a pod's logs before it starts anything, NAMESPACE_NAME_UID. Neither asks the API server.
+ * Process-to-pod lookup without the API server. It uses only data that a pod cannot forge: its cgroup name, which
+ * contains the pod's UID, and the log directory NAMESPACE_NAME_UID that kubelet creates before it starts the pod.
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { basename } from "node:path";
@@ -28,7 +28,7 @@ export function findPodOf(pid: number, logsDirectory: string, proc = "/proc"): N
   return uid === undefined || namespace === undefined || name === undefined ? undefined : { namespace, name, uid };
 }
 
-/** The name of the program, whoever started it: wrappers and libvirt have the same environment for a moment. */
+/** Matches the executable's name, because wrappers and libvirt briefly have the same environment as QEMU. */
 const QEMU_PROGRAM = /^qemu-(kvm|system-[a-z0-9_]+)( \(deleted\))?$/;
 
 /** A pod decides how many processes it has, and how large their environments and command lines are. */

@@ -1,4 +1,4 @@
-/** The launcher that only finds, against real QEMUs in pods of their own: which one is given, which one is killed, and when. */
+/** Tests of the pod launcher against real QEMUs in separate pods: which one is returned or killed, and when. */
 import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
@@ -15,7 +15,7 @@ import { PodLauncher } from "./pod-launcher.ts";
 import { findInstanceQemu, type NodePod } from "./node-pods.ts";
 
 const disks = [{ id: "root", device: "ua-root" }];
-/** Of this run alone: other tests look for their QEMUs in the same /proc. */
+/** Unique to this run: other tests look for their QEMUs in the same /proc. */
 const guest = `web-${process.pid}`;
 const web = buildAssignment({ guest, qemu: { tag: "pod", namespace: "shop" }, disks });
 const QEMU_ARGS = ["-name", "guest=shop_web,debug-threads=on", "-machine", "none", "-nodefaults", "-display", "none"];
@@ -122,7 +122,7 @@ afterEach(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-describe("an engine that asks for a QEMU", () => {
+describe("an engine that requests a QEMU", () => {
   test("gets the one that waits in a pod, with a directory that both may use", async () => {
     const pod = startPod("standby");
     const { found, qemu, disks: given } = await start("standby");
@@ -147,7 +147,7 @@ describe("an engine that asks for a QEMU", () => {
     expect((await starting).found.pid).toBe(pod.pid);
   });
 
-  test("waits for one in a pod of the guest's namespace: another one that calls itself so is left alone", async () => {
+  test("waits for one in a pod of the guest's namespace: another one that claims the guest's name is left alone", async () => {
     const posing = startPod("primary");
     strangers.add(posing.pid);
     const wait = newWait();
@@ -172,7 +172,7 @@ describe("an engine that asks for a QEMU", () => {
     expect(findInstanceQemu({ namespace: "shop", name: "web", uids: launcherPods }, findPod)?.pid).toBe(own.pid);
   });
 
-  test("reads only the start of the domain's own status file, whatever else is in libvirt's folder", async () => {
+  test("reads only the start of the domain's own status file, whatever else is in libvirt's directory", async () => {
     const status = "<domstatus state='paused' reason='starting up'>";
     const prepare = `cd /run/libvirt/qemu/run; echo "${status}" >other.xml; truncate -s 1M shop_web.xml; cat other.xml >>shop_web.xml`;
     const pod = startPod("standby", { prepare });
@@ -196,7 +196,7 @@ describe("an engine that asks for a QEMU", () => {
     expect((await starting).found.pid).toBe(pod.pid);
   });
 
-  test("stops waiting when nobody wants it any more", async () => {
+  test("stops waiting when the request is cancelled", async () => {
     const wait = newWait();
     const starting = start("primary", wait);
     await until("it waits", () => wait.waitsCount > 0 || undefined);
@@ -233,7 +233,7 @@ describe("an engine that asks for a QEMU", () => {
   });
 
   test.each(["run/libvirt/qemu/run", "run/libvirt/qemu"])(
-    "[libvirt-status-paths] gets nothing while libvirt is still at it, which says so in %s",
+    "[libvirt-status-paths] gets nothing while libvirt is still starting the domain, according to %s",
     async (folder) => {
       const wait = newWait();
       const status = "<domstatus state='paused' reason='starting up' pid='7'>";
@@ -245,7 +245,7 @@ describe("an engine that asks for a QEMU", () => {
     },
   );
 
-  test("gets its own, not another guest's, another node's, a local launcher's, nor a program that is no QEMU", async () => {
+  test("gets its own, not another guest's, another node's, a local launcher's, nor a process that is not QEMU", async () => {
     const others = [
       startPod("standby", { guest: `${guest}2` }),
       startPod("standby", { node: "node-b" }),
@@ -263,7 +263,7 @@ describe("an engine that asks for a QEMU", () => {
   });
 });
 
-describe("an agent that starts anew", () => {
+describe("a restarted agent", () => {
   test("adopts the QEMU that an engine had, whatever became of it", async () => {
     startPod("standby");
     const before = await start("standby");
@@ -272,7 +272,7 @@ describe("an agent that starts anew", () => {
     expect(await launcher.adopt(web)).toEqual(before);
   });
 
-  test("adopts it where nothing can be written: what is known of it is there", async () => {
+  test("adopts it from the existing state file when nothing can be written", async () => {
     startPod("standby");
     const before = await start("standby");
     launcher.close();
@@ -295,7 +295,7 @@ describe("an agent that starts anew", () => {
     expect((await start("standby")).found.pid).toBe(pod.pid);
   });
 
-  test("does not take a guest for gone whose monitor is silent", async () => {
+  test("does not assume that a guest with a silent monitor is gone", async () => {
     const pod = startPod("primary");
     await whenAnswered(pod, "cont");
     pod.process.kill("SIGSTOP");
@@ -304,7 +304,7 @@ describe("an agent that starts anew", () => {
     expect((await until("it is adopted", () => launcher.adopt(web).catch(() => undefined))).found.pid).toBe(pod.pid);
   });
 
-  test("adopts no guest that runs in a pod of somebody else's", async () => {
+  test("adopts no guest that runs in a foreign pod", async () => {
     const pod = startPod("primary");
     strangers.add(pod.pid);
     await whenAnswered(pod, "cont");
@@ -323,7 +323,7 @@ describe("an agent that starts anew", () => {
   });
 
   test.each(["runs", "was stopped for a checkpoint"])(
-    "adopts a guest that %s, although nobody wrote down why, with the disks that it is to have",
+    "adopts a guest that %s, even without a state file, with its assigned disks",
     async (state) => {
       const pod = startPod("primary");
       await whenAnswered(pod, "cont");
@@ -335,7 +335,7 @@ describe("an agent that starts anew", () => {
   );
 });
 
-test("a QEMU that dies is told of once; one that was killed on demand is not", async () => {
+test("a QEMU that dies is reported once; one that was killed on demand is not", async () => {
   const pod = startPod("standby");
   await start("standby");
   await pod.end();
@@ -348,7 +348,7 @@ test("a QEMU that dies is told of once; one that was killed on demand is not", a
   expect(deaths).toEqual([[guest, pod.pid]]);
 });
 
-test("killing a guest leaves one alone that nobody was told of", async () => {
+test("killing a guest spares a QEMU that no engine was given", async () => {
   const pod = startPod("standby");
   await launcher.kill(guest);
   expect((await start("standby")).found.pid).toBe(pod.pid);

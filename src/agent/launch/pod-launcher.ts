@@ -1,21 +1,21 @@
 /**
- * Finds the QEMUs that KubeVirt's launcher pods run on this node, and waits for one where an engine needs one.
+ * Pod launcher: finds the QEMUs in KubeVirt's launcher pods on this node, and waits for one when an engine needs it.
  *
- * A QEMU is known by the environment that the hook gave it (api/vmi-contract.ts): guest and node. Anybody's pod can have such an
- * environment, so it has to be in the launcher pod of the replica's own instance, too (node-pods.ts). Its shape is told by
- * `-incoming` in its command line, everything of its pod is reached under /proc/PID/root. This launcher starts nothing: who
- * owns the pods sees from the agent's report which shape is waited for, and makes a pod of it.
+ * A QEMU is identified by the guest and node in the environment that the hook set (api/vmi-contract.ts). Any pod can
+ * have that environment, so the QEMU must also be in the launcher pod of the replica's own VMI (node-pods.ts).
+ * `-incoming` in its command line determines its shape, and its pod's files are under /proc/PID/root. This launcher
+ * starts nothing: the operator reads the awaited shape from the agent's report and creates the pod.
  *
- * Which QEMU may be given to an engine that asks for a fresh one: of the wanted shape, never given before, in the state that
- * QEMU starts in (a guest that has run, or memory that was written to, is no fresh one), and known to libvirt as started:
- * a guest that was let go earlier would be taken for paused ever after. One of another shape, or one that is not fresh any more,
- * is killed, so that its pod ends and another can take its place.
+ * A QEMU is fresh if it has the requested shape, was never given to an engine, is in its initial run state (it has not
+ * run, and its memory is unwritten), and libvirt has finished starting it. If it were resumed earlier, libvirt would
+ * consider it paused forever. A QEMU that has the wrong shape or is no longer fresh is killed, so that its pod is
+ * replaced.
  *
- * File in the guest's run directory: pod-qemu.json, {version: 1, bootId, pid, startTime, startedAs, disks}: the QEMU that was
- * given last, written before anybody is told of it. A QEMU that runs its guest without such a file (somebody let it go by
- * hand, or the directory was lost) is adopted all the same: the quorum will tell whether it may run. It is taken to have the disks
- * that are assigned; one that it has not keeps the guest from being protected. While the monitor of such a QEMU does not answer,
- * nobody knows whether it runs the guest, and adoption fails.
+ * pod-qemu.json in the guest's run directory, {version: 1, bootId, pid, startTime, startedAs, disks}, records the last
+ * QEMU before an engine is given it. A QEMU that runs its guest without this file (it was resumed manually, or the
+ * directory was lost) is still adopted, and the quorum decides whether it may run. It is assumed to have the assigned
+ * disks; a missing one prevents protection. While the monitor of such a QEMU does not respond, its state is unknown and
+ * adoption fails.
  */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -72,13 +72,15 @@ type PodQemu = {
 
 const STATE_VERSION = 1;
 const WATCH_MS = 250;
-/** How often a pod that is waited for is looked for; a look reads one link of every process. */
+/** Poll interval while waiting for a pod. Each poll reads one symlink per process. */
 const LOOK_MS = 150;
 const MONITOR_TIMEOUT_MS = 2_000;
 /** A new standby whose monitor is silent for this long hangs. */
 const HANG_MS = 30_000;
 const COMPLAIN_AFTER_MS = 60_000;
-/** What libvirt keeps of each of its guests, as a user and as root (KubeVirt's gate Root); its state is the first thing in it. */
+/**
+ * libvirt's domain status directories, for non-root and root (KubeVirt's Root feature gate). Each file begins with the state.
+ */
 const LIBVIRT_STATUS_DIRECTORIES = ["/var/run/libvirt/qemu/run", "/var/run/libvirt/qemu"];
 const LIBVIRT_STARTING = /<domstatus state='[a-z]+' reason='starting up'/;
 const LIBVIRT_STATE_BYTES = 1024;
@@ -93,7 +95,7 @@ export class PodLauncher implements GuestLauncher {
 
   readonly #options: PodLauncherOptions;
   readonly #bootId = readBootId();
-  /** Every QEMU that somebody was told of and that nobody saw go. */
+  /** The QEMUs that were returned to callers and have not been seen to exit. */
   readonly #known = new Map<string, FoundGuest>();
   readonly #watch: NodeJS.Timeout;
 
@@ -126,7 +128,7 @@ export class PodLauncher implements GuestLauncher {
         // An engine may have died while it had the guest stopped for a checkpoint.
         this.#options.log.warn(
           { guest, pid: qemu.identity.pid },
-          "a QEMU runs the guest although no engine is known to have let it go",
+          "a QEMU runs the VM although no engine is known to have resumed it",
         );
         return this.#give(guest, qemu.identity, {
           startedAs: qemu.shape,
@@ -137,8 +139,8 @@ export class PodLauncher implements GuestLauncher {
     }
     if (silent !== undefined) {
       const says =
-        `QEMU ${silent.pid} of ${guest} does not answer on its monitor, and may run the guest: ` +
-        "it is asked again; if it hangs for good, delete its VirtualMachineInstance";
+        `QEMU ${silent.pid} of ${guest} does not answer on its monitor, and may be running the VM: ` +
+        "retrying; if it stays hung, delete its VirtualMachineInstance";
       throw new LaunchFailure({ code: "MonitorSilent", pid: silent.pid }, says);
     }
     return undefined;
@@ -171,7 +173,7 @@ export class PodLauncher implements GuestLauncher {
     }
   }
 
-  /** The QEMU that an engine had. One that was never given has done nothing, and is the next start's. */
+  /** Kills the QEMU that an engine had. An unclaimed one has done nothing and is left for the next start. */
   async kill(guest: string): Promise<void> {
     const found = this.#known.get(guest) ?? this.#readState(guest);
     this.#known.delete(guest);
@@ -185,7 +187,7 @@ export class PodLauncher implements GuestLauncher {
     clearInterval(this.#watch);
   }
 
-  /** Undefined while there is none; what can never become one is killed on the way. */
+  /** Returns a fresh QEMU, if any, and kills those that can never become one. */
   async #findFresh(
     guest: string,
     pods: PodSelector,
@@ -239,7 +241,7 @@ export class PodLauncher implements GuestLauncher {
     return { found, qemu: origin, disks };
   }
 
-  /** Makes the directory for the sockets and pipes that QEMU's user shares with us. An old pod may have it already. */
+  /** Creates the directory for the sockets and pipes that QEMU's user shares with us. An old pod may have it already. */
   #prepareDirectory(identity: ProcessIdentity): void {
     makeDirectoryFor(rootOf(identity) + SHARED_DIRECTORY_IN_POD, readUser(identity.pid) ?? { uid: 0, gid: 0 });
   }
@@ -281,7 +283,7 @@ export class PodLauncher implements GuestLauncher {
 
   #readState(guest: string): StateFile | undefined {
     const state = readStateFile(this.#statePath(guest)) as Partial<StateFile> | undefined;
-    // Only we write this file, and whole; what may differ is the version and the boot.
+    // Only the agent writes this file, atomically, so only the version and boot ID need checking.
     return state?.version === STATE_VERSION && state.bootId === this.#bootId ? (state as StateFile) : undefined;
   }
 
@@ -307,7 +309,7 @@ function isHung(identity: ProcessIdentity, silentSinceMs: Map<number, number>): 
 
 function throwIfCancelled(guest: string, signal: AbortSignal): void {
   if (signal.aborted) {
-    throw new LaunchFailure({ code: "StartCancelled" }, `nobody waits for a QEMU of ${guest} any more`);
+    throw new LaunchFailure({ code: "StartCancelled" }, `the wait for a QEMU of ${guest} was cancelled`);
   }
 }
 
@@ -315,9 +317,9 @@ function readShape(pid: number): GuestShape {
   return (readProcText(`/proc/${pid}/cmdline`) ?? "").split("\0").includes("-incoming") ? "standby" : "primary";
 }
 
-/** Whether libvirt is still setting up a new QEMU, on a monitor of its own. Without libvirt nothing else does that. */
+/** Checks whether libvirt is still setting up a new QEMU on its own monitor. Always false without libvirt. */
 function isStartingUp(identity: ProcessIdentity): boolean {
-  // The folders are not listed, because the pod can fill them with any number of files.
+  // The directories are not listed, because the pod can fill them with any number of files.
   const domain = readDomainName(identity.pid);
   return (
     domain !== undefined &&
