@@ -169,7 +169,7 @@ export class PointWorld {
     } else if (drawn < 40) {
       this.#receive(this.#pickSide());
     } else if (drawn < 41) {
-      this.#primary.duty = followDuty(this.#primary.duty, { tag: "patienceEnded" });
+      this.#primary.duty = followDuty(this.#primary.duty, { tag: "timedOut" });
     } else {
       this.#moveCourier(this.#pickSide());
     }
@@ -272,7 +272,7 @@ export class PointWorld {
       message.forEach((write) => side.write(write));
       side.beginEpoch();
     } else if (message !== undefined && side.epoch > message.epoch && side.lack.keepEpoch(message.epoch, message.id)) {
-      side.duty = followDuty(side.duty, { tag: "learnt" });
+      side.duty = followDuty(side.duty, { tag: "peerPointApplied" });
       if (side === this.#standby) {
         this.#primary.inbox.push(message);
       }
@@ -289,7 +289,7 @@ export class PointWorld {
     const { courier } = side;
     if (courier?.piece !== undefined) {
       this.#send(side, courier, courier.piece);
-    } else if (side.duty.tag !== "sends") {
+    } else if (side.duty.tag !== "sending") {
       side.courier = undefined;
     } else if (courier === undefined) {
       this.#connect(side);
@@ -370,6 +370,6 @@ export class PointWorld {
     if (isTold) {
       (side === this.#primary ? this.#standby : this.#primary).inbox.push({ epoch, id });
     }
-    side.duty = followDuty(side.duty, { tag: "kept", isTold });
+    side.duty = followDuty(side.duty, { tag: "stored", isTold });
   }
 }

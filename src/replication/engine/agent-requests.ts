@@ -26,7 +26,7 @@ export class AgentRequests {
     this.#engine = engine;
   }
 
-  /** Whether the agent has stopped this engine without a switchover, so that no other engine follows. */
+  /** True if the agent has stopped this engine without a switchover, so that no other engine follows. */
   get isLeaving(): boolean {
     return this.#isLeaving;
   }
@@ -43,7 +43,7 @@ export class AgentRequests {
         void this.#lifecycle.whenGuestFound(message);
         return;
       case "guestFailed":
-        this.#parts.log.error({ reason: message.message }, "the guest could not be started");
+        this.#parts.log.error({ reason: message.message }, "the VM could not be started");
         this.#parts.post({ tag: "guestFailed" });
         return;
       case "guestDied":
@@ -118,7 +118,7 @@ export class AgentRequests {
     this.#parts.sessions.replication?.setContract(checkpoint);
     this.#parts.links.setLimits(limitsOf(this.#parts.timing, this.#parts.side));
     if (this.#parts.resync.isAskedAnew(fullResync, roleOf(this.#parts.side) === "standby")) {
-      this.#parts.log.info({}, "everything is copied to the standby once more, as asked");
+      this.#parts.log.info({}, "starting the requested full resync");
     }
     this.#parts.verification.hear(verify, roleOf(this.#parts.side) === "standby");
     this.applyPendingChanges();
@@ -126,7 +126,7 @@ export class AgentRequests {
 
   /**
    * Applies a change of mode or a full resync once the quorum is reachable. Either may cost the guest its standby for a
-   * moment, and a healthy guest would stand still if the quorum could not let it run alone.
+   * moment, and a healthy guest would pause if the quorum could not let it run alone.
    */
   applyPendingChanges(): void {
     if (this.#parts.machine.isOver || !this.#canQuorumDecide) {
@@ -141,7 +141,7 @@ export class AgentRequests {
     }
   }
 
-  /** Without a hand-over QEMU stays as it is: nobody has said that the guest belongs elsewhere. */
+  /** Without a switchover QEMU is left as it is, because the guest has not been assigned elsewhere. */
   #whenStopAsked(handOver: boolean): void {
     if (handOver && this.#parts.watch.isShuttingDown) {
       return; // This engine ends with the guest, and a copy made now would shut down at the other side, too.
@@ -151,11 +151,13 @@ export class AgentRequests {
       this.#parts.post({ tag: "stopAsked" });
     } else if (!this.#parts.machine.isOver) {
       this.#isLeaving = true;
-      this.#engine.end("stopped", "asked to leave the guest as it is");
+      this.#engine.end("stopped", "stopped on request, leaving the VM as it is");
     }
   }
 
-  /** A standby that was about to get the guest has not left. It does so if it stays a standby, and else hands the guest back. */
+  /**
+   * Retries a stop that a standby deferred during a switchover. If it has become the primary, it switches the guest back.
+   */
   retryStop(): void {
     const mayGo = roleOf(this.#parts.side) === "standby" || stateName(this.#parts.side) === "protected";
     if (this.#isToStop && mayGo && !this.#isReleasing) {
@@ -182,7 +184,7 @@ export class AgentRequests {
 
   #whenSwitchoverAsked(requestId: string): void {
     const refusal = this.#whyNoSwitchover();
-    const answer = { accepted: refusal === undefined, message: refusal ?? "handing over" };
+    const answer = { accepted: refusal === undefined, message: refusal ?? "switching over" };
     this.#parts.options.sendToAgent({ tag: "switchoverAnswered", requestId, ...answer });
     if (answer.accepted) {
       this.#parts.post({ tag: "switchoverAsked" });
@@ -190,15 +192,15 @@ export class AgentRequests {
   }
 
   /**
-   * Returns why a switchover is refused, or undefined. It needs the quorum, because the guest stands still until the
+   * Returns why a switchover is refused, or undefined. It needs the quorum, because the guest is paused until the
    * quorum has answered.
    */
   #whyNoSwitchover(): string | undefined {
     if (this.#parts.watch.isShuttingDown) {
-      return "the guest shuts down, for its power button was pressed, and boots at the other side";
+      return "the VM is shutting down after a power button press, and will boot on the other replica";
     }
     if (stateName(this.#parts.side) !== "protected") {
-      return `this side is ${stateName(this.#parts.side)}; a switchover needs a protected guest: wait until it is in sync`;
+      return `this replica is ${stateName(this.#parts.side)}; a switchover needs a protected VM: wait until it is in sync`;
     }
     if (this.#parts.side.recordConflict !== undefined) {
       return "a switchover needs the quorum, which has lost the VM's record: see the condition QuorumReachable";

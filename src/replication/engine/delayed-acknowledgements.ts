@@ -1,4 +1,4 @@
-/** Keeps a standby's acknowledgements back for a moment, while the guests of its group are cut for recovery points of one instant. */
+/** Acknowledgement delay on a standby, used while the guests of a consistency group capture a common recovery point. */
 export class DelayedAcknowledgements {
   /** Undefined while acknowledgements pass without waiting. */
   #waiting: (() => void)[] | undefined;

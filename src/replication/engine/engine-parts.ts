@@ -60,9 +60,9 @@ export class EngineParts {
   readonly #engine: EngineCallbacks;
   readonly options: EngineOptions;
   readonly log: Log;
-  /** The configuration as the agent told it last. */
+  /** The latest configuration from the agent. */
   config: EngineConfig;
-  /** The guest's share of the links, in bytes a second; undefined when it may use all that they carry. */
+  /** The guest's bandwidth limit in bytes per second; undefined if unlimited. */
   linkShare: number | undefined;
   readonly figures: Figures;
   readonly failPoints: FailPoints;
@@ -273,7 +273,7 @@ export class EngineParts {
       },
       onMessage: (link, message) => {
         if (message.tag === "welcome" && this.otherSite.isMoving) {
-          return; // A guest that leaves takes no standby any more.
+          return; // A guest that is moving away accepts no new standby.
         }
         this.problems.noteReceived(message);
         this.stall.receive(message);
@@ -382,13 +382,13 @@ export class EngineParts {
   }
 
   /**
-   * Ends the session for a move. A standby tells its primary that it cannot follow; the primary then goes on alone, and
+   * Ends the session for a move. A standby tells its primary that it cannot follow; the primary then continues alone, and
    * is asked for the guest's last point.
    */
   #leavePair(): void {
     const session = sessionOf(this.side);
     if (roleOf(this.side) === "standby" && session !== undefined) {
-      this.post({ tag: "applyFailed", session, reason: "the guest moves to another site" });
+      this.post({ tag: "applyFailed", session, reason: "the VM is moving to another site" });
     } else {
       this.sessions.fail();
     }

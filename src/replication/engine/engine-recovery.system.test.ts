@@ -1,4 +1,4 @@
-/** Recovery points of a guest that its standby takes over. QEMU is played, disks and couriers are not. */
+/** Recovery points of a guest that its standby takes over. QEMU is faked, disks and couriers are not. */
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync, writeFileSync, writeSync, openSync, closeSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -17,7 +17,7 @@ const BYTES = 10 * 64 * 1024;
 const PLACE = { id: "disk0", device: "disk0", isReadOnly: false, isElastic: false, bytesInQemu: BYTES };
 let directory: string;
 let side: Side;
-/** As the engine has it: another one after each start, with or without a guest that runs. */
+/** As in the engine, a new instance after each start, with or without a running guest. */
 let attached: { -readonly [Field in keyof AttachedGuest]?: unknown };
 let bitmaps: string[];
 let recovery: EngineRecovery;
@@ -91,7 +91,7 @@ test("a standby that takes over sends points of what the guest writes there, onc
 
   become({ role: "standby", tag: "activating", term: 2, epoch: 5, session: "1" });
   become({ role: "primary", tag: "alone", last: null });
-  expect(recovery.report?.hasDuty).toBe(false); // The guest runs, and nobody sees what it writes.
+  expect(recovery.report?.hasDuty).toBe(false); // The guest runs, but its writes are not mirrored yet.
   const primaryDisks = await PrimaryDisks.open([{ ...PLACE, path: pathOf() }]);
   attached.primaryDisks = primaryDisks;
   recovery.watchWrites();
@@ -115,7 +115,7 @@ test("a standby that takes over sends points of what the guest writes there, onc
   await primaryDisks.close();
 });
 
-test("a primary whose link comes and goes keeps the writes that QEMU has noted", async () => {
+test("a primary with a flapping link keeps the writes that QEMU has tracked", async () => {
   attached.primaryDisks = { sizes: [{ bytes: BYTES }] };
   for (let loss = 0; loss < 4; loss += 1) {
     await new Promise((resolve) => setImmediate(resolve));
@@ -125,7 +125,7 @@ test("a primary whose link comes and goes keeps the writes that QEMU has noted",
   expect(bitmaps).toEqual(["twinrun-unseen-1"]);
 });
 
-test("a side that lacks the quorum's leave, or its primary, sends nothing", () => {
+test("a side that has neither the quorum's permission nor its primary sends nothing", () => {
   const settle = async (): Promise<void> => {};
   const disks = [{ id: "disk0", bytes: BYTES, path: pathOf() }];
   recovery.source.openDisks({ disks, writer: "1/1", writerBefore: null, settle });

@@ -1,6 +1,6 @@
 /**
- * Connects this engine to the guest's recovery points. It tells recovery/ which disks there are, which role this side
- * has in its pair, and what the guest wrote while no engine saw it.
+ * Adapter between the engine and its recovery source (journal/). It supplies the disks, this side's role, and the
+ * writes that the guest made while no engine was mirroring them.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type EngineConfig, type RecoverySourceReport } from "../core/assignment.ts";
@@ -27,20 +27,20 @@ export type EngineRecoveryOptions = {
   readonly side: () => Side;
   readonly isOver: () => boolean;
   readonly onDutyChanged: () => void;
-  /** Has the agent freeze or thaw the guest that runs here. */
+  /** Requests the agent to freeze or thaw the guest that runs here. */
   readonly onFreezeWished: (wish: FreezeRequest) => void;
   readonly group: GroupCutsOptions;
-  /** The planned move for which the guest stands still here; undefined while there is none. */
+  /** The planned move for which the guest is paused here; undefined while there is none. */
   readonly movedFor: () => string | undefined;
 };
 
 const MIRRORS_RETRY_MS = 1_000;
-/** How long QEMU, or the program that started it, may need to end after the guest has shut down. */
+/** Time for QEMU, or its parent process, to exit after the guest has shut down. */
 const GUEST_END_MS = 3_000;
-/** How often QEMU's record of writes is renewed, so the next engine finds the writes of one or two such periods. */
+/** Renewal interval of QEMU's dirty bitmaps. The next engine finds the writes of one or two intervals. */
 const UNSEEN_MS = 60_000;
 
-/** Whether the guest certainly goes on from the disks here. */
+/** True if the guest is certain to continue from this side's disks. */
 function maySendPoints({ state }: Side): boolean {
   switch (state.tag) {
     case "alone":
@@ -105,21 +105,21 @@ export class EngineRecovery {
     return this.source.report;
   }
 
-  /** Without an order, no recovery points are made of this guest. */
+  /** Applies the recovery order. Undefined disables recovery points. */
   follow(order: EngineConfig["recovery"]): void {
     const unseen = this.#unseenWrites;
     this.#isWanted = order !== undefined;
     this.source.follow(order);
     if (order === undefined) {
       unseen?.end().catch((error: unknown) => {
-        this.#options.log.warn({ error }, "QEMU goes on noting the guest's writes, for nobody");
+        this.#options.log.warn({ error }, "cannot stop QEMU's tracking of the VM's writes, which is no longer needed");
       });
     } else if (unseen === undefined) {
       this.noteUnseenWrites();
     }
   }
 
-  /** To be called after each event of the machine. */
+  /** To be called after each event of the state machine. */
   followSide(before: Side): void {
     const side = this.#options.side();
     const { guest } = this.#options.attached;
@@ -139,7 +139,7 @@ export class EngineRecovery {
     }
   }
 
-  /** The guest runs on the disks that were opened just now, or is about to. */
+  /** Starts observing writes. Call when the primary's disks have been opened. */
   watchWrites(): void {
     const { guest, primaryDisks } = this.#options.attached;
     if (guest === undefined || primaryDisks === undefined) {
@@ -183,7 +183,7 @@ export class EngineRecovery {
     return new UnseenWrites(guest.qmp, new QemuFiles(guest.found).shared("unseen.sock"), disks);
   }
 
-  /** Has QEMU track the guest's disk writes, for the time in which no engine sees them. What it has noted so far stays. */
+  /** Makes QEMU track the guest's disk writes, to cover periods without an engine. Existing marks are retained. */
   noteUnseenWrites(): void {
     this.#askQemu("note");
   }
@@ -191,15 +191,15 @@ export class EngineRecovery {
   /** Only the timer renews: two renewals in quick succession would drop writes that are still on their way to this engine. */
   #askQemu(to: "note" | "renew"): void {
     if (this.#options.attached.primaryDisks !== undefined && this.source.isBlind) {
-      return; // What was noted has still to be read.
+      return; // The tracked writes have not been read yet.
     }
     this.#unseenWrites?.[to]().catch((error: unknown) => {
-      const says = "QEMU does not note the guest's writes: after a takeover its disks are compared with the vault";
+      const says = "QEMU cannot track the VM's writes: after a failover its disks are compared with the vault";
       this.#options.log.warn({ error }, says);
     });
   }
 
-  /** Notes that the guest has switched itself off, and saves its final recovery point. */
+  /** Saves the final recovery point of a guest that has shut itself down. */
   async seeGuestOut(): Promise<void> {
     const { primaryDisks } = this.#options.attached;
     if (primaryDisks !== undefined && this.#isWanted) {

@@ -43,7 +43,7 @@ export function collectEngineReport(parts: EngineParts): EngineReport {
   return planReport(snapshot);
 }
 
-/** Why the quorum does not answer, or answers and cannot decide. */
+/** Returns why the quorum is unreachable or cannot decide. */
 function findQuorumProblem({ seats, side, quorum }: EngineParts): string | undefined {
   return seats.problem ?? (side.ask === null ? undefined : quorum.undecidedWhy);
 }

@@ -1,4 +1,4 @@
-/** How an engine leaves a guest that runs on. QEMU, the quorum and the links are played. */
+/** Tests of an engine that exits while its guest keeps running. QEMU, the quorum and the links are faked. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -19,7 +19,7 @@ import { Links } from "./session/links.ts";
 let directory: string;
 let engine: Engine;
 let quorum: { reachable: boolean };
-/** What the engine has done towards its end, in order. */
+/** The engine's shutdown steps, in order. */
 let steps: string[];
 
 function playQuorum(): void {
@@ -99,15 +99,12 @@ test.each(orders)(
   },
 );
 
-test.each(orders)(
-  "%s waits for the quorum, and is carried out when that is back, though nothing else happens",
-  async (tag) => {
-    quorum.reachable = false;
-    engine.takeAgentMessage({ tag });
-    await jest.advanceTimersByTimeAsync(5_000);
-    expect(steps).toEqual([]);
-    quorum.reachable = true;
-    await jest.advanceTimersByTimeAsync(5_000);
-    expect(steps).toContain("released");
-  },
-);
+test.each(orders)("%s waits for the quorum, and proceeds when it is back, without any other event", async (tag) => {
+  quorum.reachable = false;
+  engine.takeAgentMessage({ tag });
+  await jest.advanceTimersByTimeAsync(5_000);
+  expect(steps).toEqual([]);
+  quorum.reachable = true;
+  await jest.advanceTimersByTimeAsync(5_000);
+  expect(steps).toContain("released");
+});

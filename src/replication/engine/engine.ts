@@ -1,9 +1,10 @@
 /**
- * The engine of one guest on one node: carries out what the protocol machine (replication/core/side.ts) decides.
+ * Replication engine of one guest on one node: executes the decisions of the protocol state machine
+ * (replication/core/side.ts).
  *
- * Everything that happens becomes an event of the machine, one at a time; its effects are performed in order before the next
- * event. Nothing here decides who may run or what may leave. A failure that is not expected ends the process: its agent starts
- * another, and what the guest sends stays held meanwhile.
+ * Every input becomes an event of the state machine, whose effects are performed in order before the next event.
+ * Nothing here decides who may run or which output is released. An unexpected error terminates the process; the agent
+ * starts another, and the guest's output stays buffered meanwhile.
  *
  * engine-parts.ts creates and connects the components, and agent-requests.ts receives the agent's messages.
  */
@@ -29,16 +30,16 @@ import { AgentRequests } from "./agent-requests.ts";
 import { GuestLifecycle } from "./guest-lifecycle.ts";
 import { collectEngineReport } from "./engine-report.ts";
 
-/** How often a standby's disks are made durable. A takeover does not need it; it leaves less to be written in one go. */
+/** Sync interval of a standby's disks. A takeover does not depend on it, but has less to flush. */
 const SYNC_MS = 5_000;
 /**
- * How long after a copy this process gives memory back. It does so once, when the pair has settled, because that costs
- * milliseconds.
+ * Delay after a resync before this process releases memory. It does so once, when the pair is stable, because that
+ * takes milliseconds.
  */
 const TIDY_AFTER_MS = 3_000;
 /**
- * How often a guest without a standby is announced. The network card of a new standby's pod has the guest's address before QEMU has
- * it, and draws the traffic of a silent guest there.
+ * Announcement interval of a guest without a standby. The NIC of a new standby's pod has the guest's MAC address before
+ * QEMU does, and would attract the traffic of an idle guest.
  */
 const ANNOUNCE_MS = 5_000;
 const LAST_WORDS_MS = 50;
@@ -92,7 +93,7 @@ export class Engine {
           every: this.#parts.config.checkpoint.verifyEvery,
         });
         this.#parts.totals.tick(this.#report);
-        this.#requests.requestRelease(); // The quorum may be back, and an idle guest of HighAvailability causes no event.
+        this.#requests.requestRelease(); // The quorum may be back, and an idle HighAvailability guest causes no event.
       }, REPORT_MS),
     );
     this.#intervals.push(
@@ -130,7 +131,7 @@ export class Engine {
     this.#requests.receive(message);
   }
 
-  /** Who performs which effect of the machine. */
+  /** Maps each effect of the state machine to its implementation. */
   #listPerformers(): Performers {
     return {
       ...this.#parts.timers.performers,
@@ -195,7 +196,7 @@ export class Engine {
 
   readonly #announceGuest = (): void => {
     this.#parts.guest?.announce().catch((error: unknown) => {
-      this.#parts.log.warn({ error }, "the guest could not be announced");
+      this.#parts.log.warn({ error }, "the VM could not be announced");
     });
   };
 
@@ -203,7 +204,7 @@ export class Engine {
     this.#parts.guest?.process.sendSignal("SIGKILL");
   };
 
-  // What follows from the machine's decisions.
+  // Reactions to state machine steps.
 
   #whenPerformed({ before, event }: Taken): void {
     this.#parts.failPoints.pass(event.tag, this.#killGuestNow);
@@ -244,7 +245,7 @@ export class Engine {
     if (transition.to === "protected") {
       this.#parts.problems.delete("standby");
       if (this.#parts.disks.isStopped) {
-        this.#parts.watch.giveUp("its disk has failed, and now another side can go on");
+        this.#parts.watch.giveUp("its disk has failed, and now the standby can take over");
         return;
       }
     }
@@ -258,7 +259,7 @@ export class Engine {
     }
   }
 
-  /** A guest with an obstacle runs on, unprotected; no standby is asked for. */
+  /** If something blocks protection, the links stay closed and the guest runs unprotected. */
   #openLinks(as: "dial" | "listen"): void {
     this.#parts.links.setLimits(limitsOf(this.#parts.timing, this.#parts.side));
     const obstacle = (as === "dial" ? this.#parts.disks.obstacle : undefined) ?? this.#parts.guest?.obstacles[0];
@@ -267,7 +268,7 @@ export class Engine {
       return;
     }
     this.#parts.problems.set("guest", obstacle);
-    this.#parts.log.error({ obstacle, obstacles: this.#parts.guest?.obstacles }, "the guest cannot be protected");
+    this.#parts.log.error({ obstacle, obstacles: this.#parts.guest?.obstacles }, "the VM cannot be protected");
   }
 
   #syncDisks(): void {
@@ -281,7 +282,7 @@ export class Engine {
     }
   }
 
-  // The end, and reports.
+  // Shutdown and reporting.
 
   readonly #end = (reason: ExitReason, message: string): void => {
     this.#parts.machine.end();
@@ -295,7 +296,7 @@ export class Engine {
     this.#parts.totals.close();
     this.#parts.timers.stopAll();
     if (this.#parts.guest?.gate?.mode === "leased") {
-      this.#parts.output.hold(); // Output must be held before writes that the standby may lack are answered.
+      this.#parts.output.hold(); // Output must be held before writes that the standby may be missing complete.
     }
     this.#parts.sessions.replication?.end(0);
     this.#report();

@@ -1,10 +1,10 @@
 /**
- * Fail points: death at a named step of the protocol, for tests on real guests.
+ * Fail points: kill a process at a named step of the protocol, for tests on real guests.
  *
  * Armed only where the environment says TWINRUN_FAIL_POINTS=1. Then the file `fail-point` in the engine's run directory is
- * looked for a few times a second: one line "<step> <victim> [skip]", where the step is the tag of an effect (side-state.ts)
- * or of an event, the victim is `engine`, `guest` or `both`, and `skip` says how often to pass it unharmed. The file is
- * removed when it was read, so a fail point strikes once.
+ * polled a few times a second: one line "<step> <victim> [skip]", where the step is the tag of an effect (side-state.ts)
+ * or of an event, the victim is `engine`, `guest` or `both`, and `skip` says how often to pass the step first. The file is
+ * removed when it was read, so a fail point fires once.
  */
 import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -21,7 +21,7 @@ export class FailPoints {
   constructor(runDirectory: string, environment: NodeJS.ProcessEnv = process.env) {
     this.#path = join(runDirectory, "fail-point");
     if (environment["TWINRUN_FAIL_POINTS"] === "1") {
-      this.#look(); // A new engine takes its first steps sooner than the timer looks.
+      this.#look(); // A new engine takes its first steps before the first poll.
       this.#timer = setInterval(() => {
         this.#look();
       }, 100);
@@ -29,7 +29,7 @@ export class FailPoints {
     }
   }
 
-  /** Kills with SIGKILL when `step` is the armed one. `killGuest` has to have killed when it returns. */
+  /** Kills with SIGKILL when `step` is the armed one. `killGuest` must be synchronous. */
   pass(step: string, killGuest: () => void): void {
     if (this.#step !== step) {
       return;

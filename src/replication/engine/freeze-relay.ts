@@ -6,7 +6,7 @@ import { type FreezeUpdate, type FreezeRequest, type FreezeWord } from "../core/
 import { type RecoverySource } from "./journal/recovery-source.ts";
 
 export type FreezeRelayOptions = {
-  /** Whether the guest runs at this side. */
+  /** True if the guest runs on this side. */
   readonly isPrimary: () => boolean;
   /** Sends a message to the other side; returns false if that side is absent or too old to understand it. */
   readonly tellPeer: (word: FreezeWord) => boolean;
@@ -15,18 +15,18 @@ export type FreezeRelayOptions = {
   readonly source: () => Pick<RecoverySource, "hearFreeze" | "epoch">;
 };
 
-const NOT_HERE = "the guest is changing sides";
+const NOT_HERE = "the VM is in a failover or switchover";
 
 export class FreezeRelay {
   readonly #options: FreezeRelayOptions;
-  /** Who asked to freeze the guest that runs here, and has not yet been told of the thaw. */
+  /** The requester of the current freeze, until it has been notified of the thaw. */
   #wantedBy: "source" | "peer" | undefined;
 
   constructor(options: FreezeRelayOptions) {
     this.#options = options;
   }
 
-  /** Asks to freeze or thaw the guest for this side's recovery points. Returns false if no side can be asked. */
+  /** Requests a freeze or thaw for this side's recovery points. Returns false if no side can perform it. */
   ask(wish: FreezeRequest): boolean {
     const { isPrimary, tellPeer } = this.#options;
     if (!isPrimary()) {
@@ -36,7 +36,7 @@ export class FreezeRelay {
     return true;
   }
 
-  /** Handles a request or an answer from the other side. */
+  /** Handles a request or a response from the other side. */
   hear(word: FreezeWord): void {
     const { isPrimary, tellPeer, source } = this.#options;
     if (word.tag === "frozen" || word.tag === "thawed") {
@@ -52,7 +52,7 @@ export class FreezeRelay {
   takeNews(news: FreezeUpdate): void {
     const by = this.#wantedBy;
     const { source, tellPeer } = this.#options;
-    const { epoch } = source(); // All that the guest wrote before was seen by now.
+    const { epoch } = source(); // All earlier guest writes have been mirrored by now.
     if (news.tag === "thawed") {
       this.#wantedBy = undefined;
     }

@@ -19,7 +19,7 @@ export class GuestLifecycle {
 
   /**
    * A QEMU that the engine cannot attach to (no shim, another engine's, hung) is replaced when it is dead or the guest belongs
-   * elsewhere. If it may be the running guest itself it is left alone, and the error is the agent's to show.
+   * elsewhere. If it may be the running guest itself it is left alone, and the agent reports the error.
    */
   async mayReplace(found: FoundGuest, error: unknown): Promise<boolean> {
     const why = messageOf(error);
@@ -30,7 +30,7 @@ export class GuestLifecycle {
     if (readStartTime(found.pid) !== found.startTime || (owner !== undefined && owner !== this.#parts.config.node)) {
       return true;
     }
-    this.#end("failed", `the running guest cannot be protected: ${why}`);
+    this.#end("failed", `the running VM cannot be protected: ${why}`);
     return false;
   }
 
@@ -57,16 +57,18 @@ export class GuestLifecycle {
     }
     try {
       const holds = await this.#parts.attached.takeHolding();
-      this.#parts.log.info({ holds }, "the QEMU that waits already will do");
+      this.#parts.log.info({ holds }, "reusing the waiting QEMU");
       this.#tellGuestReady(holds);
       return true;
     } catch (error) {
-      this.#parts.log.warn({ error }, "the QEMU that waits already has to make room for a new one");
+      this.#parts.log.warn({ error }, "the waiting QEMU cannot be reused and is replaced");
       return false;
     }
   }
 
-  /** Whether the disks here, or another site, keep the guest from running; people are told why. */
+  /**
+   * Checks whether the local disks or another site block the guest from running, and records a disk problem for the status.
+   */
   mustStandStill(): boolean {
     const { obstacle } = this.#parts.disks;
     if (obstacle !== undefined) {

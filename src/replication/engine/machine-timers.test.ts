@@ -60,7 +60,7 @@ function openTimers({
   });
 }
 
-/** How long a standby waits before it asks, once it has lost its last link. */
+/** Returns how long a standby waits after losing its last link before it requests a takeover. */
 function readGrace(by: LostBy, heard: { readonly isLeased: boolean; readonly heardForMs: number }): number {
   const timers = openTimers(heard);
   timers.noteLinkLost(by);
@@ -68,7 +68,7 @@ function readGrace(by: LostBy, heard: { readonly isLeased: boolean; readonly hea
   return (planned.at(-1)?.atMs ?? 0) - nowMs;
 }
 
-test("a standby outwaits the lease of the primary from when it heard it last, however its last link was lost", () => {
+test("a standby waits out the primary's lease from its last contact, however the last link was lost", () => {
   const { leaseMs, graceLeasedMs, graceSilentMs, standbySilenceMs } = timing;
   expect(graceLeasedMs).toBeGreaterThan(1.2 * leaseMs);
   // The other link was closed 20 ms ago, and has renewed the lease until then.
@@ -78,7 +78,7 @@ test("a standby outwaits the lease of the primary from when it heard it last, ho
   expect(readGrace("silent", { isLeased: false, heardForMs: 20 })).toBe(graceSilentMs);
 });
 
-test("retries become rarer, and a timer that is called off does not fire", () => {
+test("retries back off, and a cancelled timer does not fire", () => {
   const timers = openTimers();
   const delays = [1, 2, 3].map(() => {
     timers.performers.startTimer({ tag: "startTimer", timer: "retry" });
@@ -89,7 +89,7 @@ test("retries become rarer, and a timer that is called off does not fire", () =>
   expect(planned).toEqual([]);
 });
 
-test("an epoch is not overdue before the standby has owed its answer for so long", () => {
+test("an epoch is overdue only after its acknowledgement has been outstanding for the whole timeout", () => {
   let waitsSinceMs = 2_000;
   const timers = openTimers({ waitsSinceMs: () => waitsSinceMs });
   timers.performers.startTimer({ tag: "startTimer", timer: "ackOverdue" });

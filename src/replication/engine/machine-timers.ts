@@ -5,16 +5,16 @@ import { type ProcessTime } from "../../platform/telemetry/clock.ts";
 
 export type MachineTimersOptions = {
   readonly time: ProcessTime;
-  /** The timing of the configuration that is in force. */
+  /** The timing of the current configuration. */
   readonly timing: () => Timing;
   readonly side: () => Side;
-  /** How often the quorum was asked in vain since its last answer; the call counts one more. */
+  /** Returns the number of failed quorum requests since the last response, and increments it. */
   readonly countAttempt: () => number;
-  /** How long ago the peer was heard last, on any link. */
+  /** Time since anything was received from the peer, on any link. */
   readonly heardForMs: () => number;
-  /** On a standby: whether the primary's output passes by a lease. */
+  /** On a standby: whether the primary's output is leased. */
   readonly isLeased: () => boolean;
-  /** On a primary: since when the standby owes an answer to the oldest epoch; undefined while it owes none. */
+  /** On a primary: the time since which the oldest acknowledgement has been outstanding, if any. */
   readonly waitsSinceMs: () => number | undefined;
   readonly post: (event: SideEvent) => void;
 };

@@ -1,4 +1,4 @@
-/** What a side does, and does not do, with a guest that runs at another site by now. */
+/** Tests of a side whose guest has been started at another site. */
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -77,7 +77,7 @@ const over = { tag: "superseded", by: null, reason: "" } as const;
 const request = (tag: "takeOver" | "runAlone"): QuorumRequest =>
   ({ requestId: "r", change: { tag } }) as unknown as QuorumRequest;
 
-test("a guest that runs stops, unheard, also for the next engine, until that is over", () => {
+test("a running guest is paused with its output buffered, also under the next engine, while it is superseded", () => {
   const site = open("primary");
   site.performers.openOutput({ tag: "openOutput" });
   expect(did.splice(0)).toEqual(["open"]);
@@ -96,7 +96,7 @@ test("a guest that runs stops, unheard, also for the next engine, until that is 
   expect([did.splice(0), problems.size, open("primary").obstacle]).toEqual([["leave", "report"], 0, undefined]);
 });
 
-test("a guest that moves in order gives its pair up, and its last point comes once it stands still", async () => {
+test("a planned move ends the pair's session, and the last point is cut once the guest is paused", async () => {
   const site = open("primary");
   site.take({ ...superseded, move: "at noon" });
   expect([site.isMoving, site.movedFor]).toEqual([true, undefined]);
@@ -114,7 +114,7 @@ test("a guest that moves in order gives its pair up, and its last point comes on
   expect([did, standby.movedFor]).toEqual([["leave the pair", "report"], undefined]);
 });
 
-test("a standby does not ask for it", async () => {
+test("a standby does not request a takeover", async () => {
   const site = open("standby");
   await site.quorum.ask(request("takeOver"));
   site.take(superseded);

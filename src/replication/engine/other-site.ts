@@ -1,11 +1,11 @@
 /**
- * Another site may run the guest by now, started there from a recovery point: its vault says so. Then the guest stands still here.
- * What it sends is held, it is neither taken over nor booted, and nothing of it is deleted.
+ * Fencing of a superseded guest: one that, according to its vault, another site has started from a recovery point. The
+ * guest is paused here and its output is buffered. It is neither taken over nor booted, and nothing is deleted.
  *
- * That state is kept in the run directory, because the next engine must not begin by letting the guest run.
+ * This state is stored in the run directory, so that the next engine does not resume the guest.
  *
- * A guest that moves there in order starts there from its last point, which shows what the disks held when it stood still. No side
- * here may take it over any more by then: the pair is given up, and the quorum has let the side that ran the guest go on alone.
+ * In a planned move the other site starts from the last point, which has the disks as they were at the pause. By then
+ * no side here may take over: the session has ended, and the quorum has let the primary continue alone.
  */
 import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -25,9 +25,9 @@ export type OtherSiteOptions = {
   readonly log: Log;
   readonly problems: Map<string, string>;
   readonly output: Pick<GuestOutput, "performers" | "hold">;
-  /** The guest stands still, so nobody writes to its disks; false: it goes on in the same QEMU. */
+  /** Called with true when the guest is paused and no longer writes to its disks, and with false if it continues. */
   readonly onStill: (isStill: boolean) => void;
-  /** Gives the session of the pair up, if there is one. */
+  /** Ends the pair's session, if there is one. */
   readonly leavePair: () => void;
   readonly watch: Pick<GuestWatch, "pause">;
   readonly quorum: Pick<QuorumRequests, "ask" | "force">;
@@ -58,20 +58,20 @@ export class OtherSite {
     this.#tell();
   }
 
-  /** Why the guest stands still, for people; undefined while it may run here. */
+  /** A user-facing reason why the guest is paused; undefined while it may run here. */
   get obstacle(): string | undefined {
     return this.#start === undefined
       ? undefined
-      : `the guest runs at another site by now, where ${this.#start.by} started it from a recovery point (${this.#start.reason}): it ` +
-          "stands still here, and nothing is deleted; bring it back from there, or end it there, before it runs here again";
+      : `the VM now runs at another site, where ${this.#start.by} started it from a recovery point (${this.#start.reason}): it ` +
+          "is paused here, and nothing is deleted; fail back, or stop it there, before it runs here again";
   }
 
-  /** Whether the guest moves there in order, so that no standby is wanted here. */
+  /** True during a planned move, in which no standby is accepted. */
   get isMoving(): boolean {
     return this.#start?.move !== undefined;
   }
 
-  /** The move for which the guest stands still, once no side of this site can take it over; otherwise undefined. */
+  /** The move for which the guest is paused, once no side of this site can take it over; otherwise undefined. */
   get movedFor(): string | undefined {
     return this.#isStill && stateName(this.#options.side()) === "alone" ? this.#start?.move : undefined;
   }
@@ -89,7 +89,7 @@ export class OtherSite {
     },
   };
 
-  /** The quorum for takeovers. While the guest must not go on here, a request to take over finds it unreachable. */
+  /** The quorum for takeovers. While the guest must not run here, a request to take over finds it unreachable. */
   readonly quorum: OtherSiteOptions["quorum"] = {
     ask: async (request: QuorumRequest) => {
       if (this.#start !== undefined && request.change.tag === "takeOver") {
@@ -117,7 +117,7 @@ export class OtherSite {
       }
     } else if (this.#isPrimary) {
       this.#options.onStill(false);
-      this.#options.leaveToNext("the guest may run here again, for it does not run at another site any more");
+      this.#options.leaveToNext("the VM may run here again because it no longer runs at another site");
     }
     this.#options.onTrouble();
   }
@@ -164,7 +164,7 @@ export class OtherSite {
         replaceFileSync(this.#path, JSON.stringify(this.#start));
       }
     } catch (error) {
-      this.#options.log.error({ error }, "the next engine will not know whether the guest runs at another site");
+      this.#options.log.error({ error }, "the next engine will not know whether the VM runs at another site");
     }
   }
 }

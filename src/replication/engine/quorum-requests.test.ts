@@ -17,7 +17,7 @@ test.each([
     ["recordRead", "recordRead"],
   ],
   ["was followed by other owners", { ...forced, term: 4 }, ["recordRead", "recordRead"]],
-])("an override whose answer is lost, and that %s", async (_what, record, expected) => {
+])("an override whose response is lost, and that %s", async (_what, record, expected) => {
   const did: string[] = [];
   const problems = new Map<string, string>();
   const seats = {

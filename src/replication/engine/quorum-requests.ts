@@ -1,4 +1,4 @@
-/** Sends this side's requests to its quorums; the protocol machine gets every answer as an event. */
+/** Quorum client of one side: sends its requests, and posts every response to the state machine as an event. */
 import { type OverrideOrder } from "../core/assignment.ts";
 import { type QuorumRecord, type QuorumRequest, type QuorumSeat } from "../core/quorum-record.ts";
 import { findRecordConflict, type Generation } from "../core/generation.ts";
@@ -16,7 +16,7 @@ export type QuorumRequestsOptions = {
   readonly side: () => Side;
   readonly storeGeneration: (generation: Generation | undefined) => Promise<void>;
   readonly post: (event: SideEvent) => void;
-  /** What stands in the way, by component. */
+  /** User-facing problems, by component. */
   readonly problems: Map<string, string>;
 };
 
@@ -31,7 +31,7 @@ export class QuorumRequests {
   /** Requests since the last one that was decided. */
   #attempts = 0;
   #undecidedWhy: string | undefined;
-  /** An override whose answer was lost. A later record tells whether it was carried out. */
+  /** An override whose response was lost. A later record shows whether it was applied. */
   #unanswered: SentOverride | undefined;
   #ticks = 0;
   #isPolling = false;
@@ -46,12 +46,12 @@ export class QuorumRequests {
     },
   };
 
-  /** Why the last request was not decided. */
+  /** The reason why the last request was not decided. */
   get undecidedWhy(): string | undefined {
     return this.#undecidedWhy;
   }
 
-  /** Returns how often the quorum was asked in vain since its last answer, and counts one more. */
+  /** Returns the number of failed requests since the last response, and increments it. */
   countAttempt(): number {
     this.#attempts += 1;
     return this.#attempts - 1;
@@ -132,11 +132,11 @@ export class QuorumRequests {
     }
   }
 
-  /** Puts the other quorum in force. The record is read in any case, so that the next request is made on its new version. */
+  /** Switches the active quorum. The record is read in any case, so that the next request is made on its new version. */
   async move(to: QuorumSeat): Promise<void> {
     const { seats, guest, log } = this.#options;
     const trouble = await seats.move(guest, to);
-    log[trouble === undefined ? "info" : "warn"]({ to }, trouble ?? `the ${to} quorum is in force`);
+    log[trouble === undefined ? "info" : "warn"]({ to }, trouble ?? `the ${to} quorum is active`);
     await this.#read((reading) => {
       if (reading.tag === "read" && reading.record !== undefined) {
         this.#postRecord(reading.record);
@@ -145,9 +145,9 @@ export class QuorumRequests {
   }
 
   /**
-   * Records a person's override in the quorum. The machine then acts as on any record: the owner boots the guest, or
-   * goes on from the state that it holds. `onGranted` is called before the machine hears of it, also if only a later
-   * record shows that the quorum has recorded it.
+   * Records a manual override in the quorum. The state machine then acts as on any record: the owner boots the guest,
+   * or resumes from the state that it holds. `onGranted` is called before the state machine gets the event, even if
+   * only a later record shows that the override was applied.
    */
   async force({ term: reportedTerm, ...override }: OverrideOrder, onGranted: () => void): Promise<void> {
     const { seats, guest, peerNode, log, post, problems, side } = this.#options;
@@ -174,7 +174,7 @@ export class QuorumRequests {
     if (sent === undefined || record?.override === undefined) {
       return;
     }
-    // In a later term the other side may have run the guest, so the person's word about the disks is out of date.
+    // In a later term the other side may have run the guest, so the user's decision about the disks is out of date.
     const isInForce = record.override.term === record.term && record.owner !== this.#options.peerNode;
     if (isInForce && record.override.at === sent.override.at) {
       this.#takeOverride(sent, record);
@@ -185,14 +185,14 @@ export class QuorumRequests {
     this.#unanswered = undefined;
     onGranted();
     this.#options.problems.delete("override");
-    this.#options.log.warn({ override, record }, "this side owns the guest now, because a person said so");
+    this.#options.log.warn({ override, record }, "this replica now owns the VM by manual override");
   }
 }
 
 const awaitsOverride = ({ recordConflict, state }: Side): boolean =>
   recordConflict !== undefined || state.tag === "diverged";
 
-/** If a request has been sent meanwhile, its answer brings the record. */
+/** If a request has been sent meanwhile, its response brings the record. */
 function isPollRelevant(side: Side, record: QuorumRecord | null): boolean {
   const isChanged = record?.version !== side.record?.version || record?.term !== side.record?.term;
   return awaitsOverride(side) || (isChanged && side.ask === null && POLLED_STATES.has(side.state.tag));

@@ -1,12 +1,12 @@
 /**
- * The protocol machine of one side (side.ts) as it runs: everything that happens becomes an event of it, one at a time, and
- * its effects are performed in order before the next event.
+ * Runtime of one side's protocol state machine (side.ts). Events are queued, and the effects of each are performed in
+ * order before the next.
  */
 import { startSide, step } from "../core/side.ts";
 import { type Effect, type Side, type SideEvent, type Step } from "../core/side-state.ts";
 import { encodeTraceEvent, encodeTraceHead } from "../core/trace.ts";
 
-/** One event, and what the machine has made of it. */
+/** One event and its result. */
 export type Taken = Step & { readonly event: SideEvent; readonly before: Side };
 
 export type SideMachineOptions = {
@@ -18,7 +18,7 @@ export type SideMachineOptions = {
   readonly onDecided?: ((taken: Taken) => void) | undefined;
   /** Called after the effects were performed. */
   readonly onPerformed?: ((taken: Taken) => void) | undefined;
-  /** Takes the lines of a trace; see replication/core/trace.ts. */
+  /** Receives the lines of a trace; see replication/core/trace.ts. */
   readonly trace?: { readonly write: (line: string) => unknown; readonly nowMs: () => number } | undefined;
 };
 
@@ -40,17 +40,17 @@ export class SideMachine {
     return this.#side;
   }
 
-  /** Whether nothing that happens counts any more. */
+  /** True once events are ignored. */
   get isOver(): boolean {
     return this.#isOver;
   }
 
-  /** No event counts from now on. The effects of the one at hand are still performed. */
+  /** Ignores all further events. The effects of the current one are still performed. */
   end(): void {
     this.#isOver = true;
   }
 
-  /** Gives the machine an event. One that comes out of an effect waits until all effects of the event at hand are performed. */
+  /** Posts an event. One that an effect posts waits until all effects of the current event are performed. */
   post(event: SideEvent): void {
     this.#queue.push(event);
     if (this.#isStepping) {

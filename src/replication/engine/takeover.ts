@@ -1,11 +1,11 @@
 /**
- * How this side takes the guest over:
+ * Takeover of the guest by this side, in three phases:
  *
  *   asking      the standby's disks get all that was acknowledged, then the quorum is asked for the guest
- *   activation  the quorum has granted it: the guest is brought to life in the QEMU that waits, and runs
+ *   activation  the quorum has granted it: the guest starts in the waiting QEMU
  *   protection  the last writes go from the kernel to the disks; mirrors and checkpoints begin, for a new standby
  *
- * When to ask and what the answer means is for the protocol machine to decide (replication/core/standby.ts).
+ * The state machine decides when to ask, and what the response means (replication/core/standby.ts).
  */
 import { messageOf } from "../../lib/failure.ts";
 import { type OverrideOrder } from "../core/assignment.ts";
@@ -40,14 +40,14 @@ export type GuestTakeoverOptions<Received> = {
   readonly disks: Pick<DiskHealth, "obstacle" | "restMs" | "heal" | "takeAsTheyAre" | "noteStandbyDisks">;
   readonly quorum: Pick<QuorumRequests, "ask" | "force">;
   readonly watch: Pick<GuestWatch, "stopForDisks">;
-  /** What was received and the guest could go on from. */
+  /** The received state from which the guest would resume. */
   readonly received: () => Received | undefined;
   /** Resolves when the generation of the new term is durable. Output is held until then. */
   readonly flushGeneration: () => Promise<void>;
   /** Called when the guest runs: nothing more is to be received for it. */
   readonly onActivated: () => void;
   readonly isOver: () => boolean;
-  /** Ends this engine, because only another one can go on with the guest. */
+  /** Stops this engine so that a new one attaches to the guest. */
   readonly leaveToNext: (message: string) => void;
   readonly post: (event: SideEvent) => void;
   readonly time: ProcessTime;
@@ -74,14 +74,14 @@ export class GuestTakeover<Received extends Pick<Reception, "isBootOnly" | "isTo
     },
   };
 
-  /** How many takeovers this engine has made. */
+  /** The number of takeovers by this engine. */
   get count(): number {
     return this.#count;
   }
 
   /**
    * Asks the quorum for the guest only once the disks have all that was acknowledged: after the grant the other side,
-   * whose disks may be whole, can no longer run it. Until then the machine is told that the quorum is unreachable.
+   * whose disks may be complete, can no longer run it. Until then the machine is told that the quorum is unreachable.
    */
   async #ask(request: QuorumRequest): Promise<void> {
     if (request.change.tag === "takeOver" && !(await this.#completeDisks(false))) {
@@ -92,7 +92,10 @@ export class GuestTakeover<Received extends Pick<Reception, "isBootOnly" | "isTo
     await this.#options.quorum.ask(request);
   }
 
-  /** `isDurable` is for a guest that boots: it may lose its power at once. False while a disk does not take what it lacks. */
+  /**
+   * Returns false while a disk cannot apply its missing writes. `isDurable` is for a booting guest, which may lose
+   * power at once.
+   */
   async #completeDisks(isDurable: boolean): Promise<boolean> {
     const { attached, disks } = this.#options;
     if (await attached.completeDisks(isDurable)) {
@@ -124,14 +127,14 @@ export class GuestTakeover<Received extends Pick<Reception, "isBootOnly" | "isTo
       }
       const [phases] = await Promise.all([attached.activate(received), this.#options.flushGeneration()]);
       this.#count += 1;
-      log.info({ epoch, ...phases, totalMs: time.nowMs() - startedAtMs }, "the guest runs here now");
+      log.info({ epoch, ...phases, totalMs: time.nowMs() - startedAtMs }, "the VM now runs on this node");
       this.#options.onActivated();
       post({ tag: "activated" });
       attached.tellSizes();
       void this.#makeDurable();
       await this.#becomePrimary();
     } catch (error) {
-      log.error({ error, epoch }, "the takeover failed");
+      log.error({ error, epoch }, "the failover failed");
       post({ tag: "activateFailed" });
     } finally {
       this.#isActivating = false;
@@ -139,8 +142,8 @@ export class GuestTakeover<Received extends Pick<Reception, "isBootOnly" | "isTo
   }
 
   /**
-   * The guest runs on what the kernel has of the last writes before the takeover. If the disk does not take them it
-   * would read old ones later: it stands still until they are there.
+   * The last writes before the takeover may be only in the page cache. If the disk rejects them, the guest would later
+   * read stale data, so it is paused until they are durable.
    */
   async #makeDurable(): Promise<void> {
     const { attached, watch, isOver } = this.#options;
@@ -162,16 +165,16 @@ export class GuestTakeover<Received extends Pick<Reception, "isBootOnly" | "isTo
     try {
       await attached.becomePrimary();
     } catch (error) {
-      log.error({ error }, "the guest runs here now, and this engine cannot protect it");
+      log.error({ error }, "the VM now runs on this node, but this engine cannot protect it");
       await attached.durable;
       if (!isOver()) {
-        leaveToNext("the guest is to be protected after its takeover");
+        leaveToNext("restarting to protect the VM after its failover");
       }
     }
   }
 
   /**
-   * Gives the guest to this side on a person's order, which accepts its disks as they are. If they kept the guest from
+   * Gives the guest to this side by manual override, which accepts its disks as they are. If they kept the guest from
    * running, this engine ends and the next one runs it.
    */
   async force(override: OverrideOrder): Promise<void> {
@@ -179,10 +182,10 @@ export class GuestTakeover<Received extends Pick<Reception, "isBootOnly" | "isTo
     await quorum.force(override, () => {
       const { obstacle } = disks;
       disks.takeAsTheyAre();
-      // The machine hears of the record first.
+      // The state machine gets the record first.
       queueMicrotask(() => {
         if (obstacle !== undefined && !isOver()) {
-          leaveToNext("a person takes the disks here as they are");
+          leaveToNext("a manual override accepts this replica's disks as they are");
         }
       });
     });

@@ -15,8 +15,8 @@ const stats = {
 };
 
 /**
- * A reader at a QEMU whose balloon has this polling period, and an agent that asks when its totals are too old. `asked` has every
- * command and property.
+ * Creates a reader for a QEMU whose balloon has this polling period, and an agent that requests totals when they are
+ * stale. `asked` lists every command and property.
  */
 function begin({ periodSeconds = 0, isWaiting = false, tickMs = 1_000 } = {}) {
   const answers: Readonly<Record<string, unknown>> = {
@@ -77,7 +77,7 @@ afterEach(() => {
   jest.useRealTimers();
 });
 
-test("a guest that nobody asks about gets one look in five seconds, and no question about its balloon", async () => {
+test("an unmonitored guest is polled once in five seconds, and its balloon never", async () => {
   const { asked, onLook } = begin({ periodSeconds: 10 });
   await jest.advanceTimersByTimeAsync(15_000);
   expect(asked).toEqual(["query-blockstats", "query-blockstats", "query-blockstats"]);
@@ -87,12 +87,12 @@ test("a guest that nobody asks about gets one look in five seconds, and no quest
 test.each([
   [2_000, 1_000, 2],
   [2_050, 1_001, 2],
-  // These ticks drift past the rounds, which takes one more question.
+  // These ticks drift past the rounds, which takes one more request.
   [2_150, 1_001, 3],
   [2_500, 1_000, 2],
   [2_950, 1_001, 2],
 ])(
-  "ten minutes of rounds from %d ms on, with ticks of %d ms, need %d questions and no more looks",
+  "ten minutes of rounds from %d ms on, with ticks of %d ms, need %d requests and no extra polls",
   async (firstMs, tickMs, questionsCount) => {
     const { reader, agent, count, askEvery } = begin({ periodSeconds: 10, tickMs });
     await jest.advanceTimersByTimeAsync(firstMs);
@@ -113,13 +113,13 @@ test("a round that comes at another time finds the totals too old, and the next 
   expect(agent.questionsCount).toBe(2);
 });
 
-test("frequent rounds do not shorten the periods by which a disk is judged to be slow", async () => {
+test("frequent rounds do not shorten the periods of slow-disk detection", async () => {
   const { onLook, count, askEvery } = begin();
   await askEvery(1_000, 10);
   expect([count("query-blockstats"), onLook.mock.calls.length]).toEqual([5, 3]);
 });
 
-test("a QEMU that hangs is asked once, and holds up one report", async () => {
+test("a hung QEMU is queried once, and delays one report", async () => {
   const { reader, agent, qemu, asked } = begin();
   qemu.answered = new Promise(() => undefined);
   await jest.advanceTimersByTimeAsync(20_000);
@@ -127,14 +127,14 @@ test("a QEMU that hangs is asked once, and holds up one report", async () => {
   expect([asked, agent.reportsCount, reader.read().freshForMs]).toEqual([["query-blockstats"], 19, 0]);
 });
 
-test("a balloon without a polling period tells nothing", async () => {
+test("a balloon without a polling period reports nothing", async () => {
   const { reader, count, askEvery } = begin();
   await askEvery(5_000, 4);
   expect([count("guest-stats-polling-interval"), count("guest-stats")]).toEqual([1, 0]);
   expect(reader.read().balloon).toEqual({});
 });
 
-test("a standby tells its own writes, and its totals begin anew when it takes over", async () => {
+test("a standby reports its own writes, and its totals reset when it takes over", async () => {
   const { reader, guest, asked } = begin({ isWaiting: true });
   await reader.refresh();
   const { instance, disks, hold } = reader.read();

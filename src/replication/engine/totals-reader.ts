@@ -1,10 +1,11 @@
 /**
- * Gathers the engine's totals (replication/core/engine-totals.ts), and decides when QEMU is asked about its disks and devices.
+ * Collector of the engine's totals (replication/core/engine-totals.ts), which also schedules the polls of QEMU's disks
+ * and devices.
  *
- * Waking an engine and its QEMU for every round of monitoring would cost as much processor time as the probes do, and a command to
- * QEMU undoes the priming of the next checkpoint (qmp-client.ts). So the totals go with the report of every second, and the
- * look at QEMU that is due every five seconds anyway comes before the last report ahead of the next round. The agent asks only when
- * its totals are too old, and that question tells when the rounds come.
+ * Waking an engine and its QEMU for every monitoring round would cost as much CPU time as the probes, and a QMP command
+ * undoes the priming of the next checkpoint (qmp-client.ts). So the totals are sent with the report of every second,
+ * and the regular five-second poll of QEMU is timed to precede the last report before the next round. The agent
+ * requests totals only when they are stale, and that request reveals the timing of the rounds.
  */
 import {
   BALLOON_AGE_MS_MAX,
@@ -22,27 +23,27 @@ import { type Guest } from "./guest/guest.ts";
 import { type Figures } from "./session/checkpoint-stats.ts";
 
 export type TotalsReaderOptions = {
-  /** Tells this engine from every other. */
+  /** Unique ID of this engine. */
   readonly nonce: string;
   readonly attached: Pick<AttachedGuest, "guest" | "primaryDisks" | "standbyDisks">;
   readonly figures: Figures;
   readonly log: Log;
-  /** From one call of `tick` to the next. */
+  /** Interval between calls of `tick`. */
   readonly tickMs: number;
   /** Called about every five seconds, however often the agent asks. `requests` is empty unless the guest runs here. */
   readonly onLook: (requests: readonly GuestRequests[]) => void;
 };
 
 const LOOK_MS = 5_000;
-/** `onLook` compares periods of some seconds, so looks that follow one another more closely than this are kept from it. */
+/** `onLook` compares periods of several seconds, so it is not called for polls that are closer together than this. */
 const TELL_MS_MIN = 4_000;
-/** A round may come so much earlier than expected, and still finds the report of the look that was meant for it. */
+/** A round may be this much early and still get the report of the poll that was timed for it. */
 const EARLY_MS = 100;
 
 export class TotalsReader {
   readonly #options: TotalsReaderOptions;
   #isClosed = false;
-  /** The first tick from then on begins a look. */
+  /** The first tick after this time starts a poll. */
   #lookDueAtMs = monotonicMs() + LOOK_MS;
   #looking: Promise<void> | undefined;
   #lookedAtMs = -Infinity;
@@ -54,7 +55,7 @@ export class TotalsReader {
     this.#options = options;
   }
 
-  /** Calls `report` at once, or after the look if one is due. A QEMU that hangs holds up only that one report. */
+  /** Calls `report` at once, or after the poll if one is due. A QEMU that hangs holds up only that one report. */
   tick(report: () => void): void {
     const nowMs = monotonicMs();
     if (nowMs < this.#lookDueAtMs || this.#looking !== undefined) {
@@ -73,7 +74,7 @@ export class TotalsReader {
     this.#isClosed = true;
   }
 
-  /** Brings up to date what only QEMU knows. Never rejects, but takes as long as QEMU does to answer. */
+  /** Refreshes the values that come from QEMU. Never rejects, but takes as long as QEMU does to answer. */
   async refresh(): Promise<void> {
     if (this.#isClosed) {
       return;
@@ -84,7 +85,7 @@ export class TotalsReader {
     await this.#readBalloon();
   }
 
-  /** Makes no system call: what QEMU knows is as old as the last look. */
+  /** Makes no system call: values from QEMU are those of the last poll. */
   read(): EngineTotals {
     const { nonce, attached, figures } = this.#options;
     const { guest } = attached;
@@ -112,7 +113,7 @@ export class TotalsReader {
     };
   }
 
-  /** A QEMU that hangs gets one question, and not one for each look. */
+  /** A hung QEMU gets one query, not one per poll. */
   #look(): Promise<void> {
     this.#looking ??= this.#readRequests().then((requests) => {
       this.#looking = undefined;
@@ -139,7 +140,7 @@ export class TotalsReader {
       return disks;
     } catch (error) {
       this.#requests = undefined;
-      this.#options.log.debug({ error }, "QEMU does not tell how long its disks take");
+      this.#options.log.debug({ error }, "cannot read QEMU's disk statistics");
       return [];
     }
   }
@@ -157,7 +158,7 @@ export class TotalsReader {
       this.#balloon = { of: guest, dueAtMs, told: await readBalloon(guest.qmp, guest.machine.devices) };
     } catch (error) {
       this.#balloon = { of: guest, dueAtMs };
-      this.#options.log.debug({ error }, "QEMU does not tell the statistics of its balloon");
+      this.#options.log.debug({ error }, "cannot read QEMU's balloon statistics");
     }
   }
 }

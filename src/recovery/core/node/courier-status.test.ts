@@ -82,7 +82,7 @@ test("points are listed once a minute, and that they are late is written at once
   const written = plan({});
   const next = plan({ points: [{ ...point, number: 8 }, point], ageSeconds: 1 });
   expect(decideWrite(next, written, { sinceMs: 59_000 })).toBe("no");
-  expect(decideWrite(next, written, { sinceMs: 60_000 })).toBe("withFigures");
+  expect(decideWrite(next, written, { sinceMs: 60_000 })).toBe("withStats");
   expect(decideWrite(plan({ ageSeconds: 59 }), written, { sinceMs: 60_000 })).toBe("no");
   expect(decideWrite(plan({ ageSeconds: 61 }), written, { sinceMs: 0 })).toBe("atOnce");
 });

@@ -1,8 +1,8 @@
 /**
- * Tracks the granules of a disk in which the other side's copy differs from this side's.
+ * Dirty map: tracks the granules of a disk in which the other side's copy differs from this side's.
  *
  * One byte a granule of 64 KiB: 16 KiB of map for a GiB of disk. The copy loop takes granules from the map, reads them
- * and sends them, while the guest goes on writing; `touch` marks a granule that was written after it had been taken, so
+ * and sends them, while the guest keeps writing; `touch` marks a granule that was written after it had been taken, so
  * that the data read before is thrown away instead of overtaking newer data (see disk-copy.ts).
  */
 export const GRANULE_BYTES = 64 * 1024;

@@ -43,7 +43,7 @@ async function copyAll(diskBytes: number): Promise<Copied> {
   return copied;
 }
 
-test("a disk in many pieces is asked about twice for each piece, however many there are", async () => {
+test("a fragmented disk is queried twice per extent, however many there are", async () => {
   const pieces = 200;
   for (let piece = 0; piece < pieces; piece += 1) {
     await file.write(Buffer.alloc(GRANULE_BYTES, 1), 0, GRANULE_BYTES, 4 * piece * GRANULE_BYTES);
@@ -55,7 +55,7 @@ test("a disk in many pieces is asked about twice for each piece, however many th
   expect(records.length).toBeLessThanOrEqual(4 * pieces);
 });
 
-test("a large hole goes in records of a GiB, and others get a turn in between", async () => {
+test("a large hole is sent in 1 GiB records, yielding to the event loop in between", async () => {
   let turns = 0;
   const counting = { isOver: false };
   const count = (): void => {

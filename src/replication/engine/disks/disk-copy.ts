@@ -1,5 +1,5 @@
 /**
- * Copies the granules of a disk that the standby lacks, while the guest goes on writing to it.
+ * Background disk copy: sends a disk's dirty granules to the standby while the guest keeps writing.
  *
  * The order that keeps newer data from being overwritten by older: a mirrored write enters the stream the moment QEMU
  * sends it, and QEMU writes the local image first. A granule is taken from the map, read, and enters the stream only
@@ -12,21 +12,21 @@ import { type FileHandle } from "node:fs/promises";
 import { allocateAligned } from "../../../platform/memory/block-device.ts";
 import { type DirtyMap, GRANULE_BYTES } from "./dirty-map.ts";
 
-/** Where the copied data goes: the replication stream. */
+/** Destination of the copied data: the replication stream. */
 export interface CopyStream {
   sendDisk(disk: number, offset: number, data: Buffer): void;
   sendDiskZero(disk: number, offset: number, bytes: number): void;
-  /** Returns a promise to wait for while nothing more may be copied; undefined while there is room. */
+  /** Backpressure: returns a promise while the copy must wait, else undefined. */
   room(): Promise<void> | undefined;
 }
 
-/** Where the first data of [from, to) lies; undefined when all of it is zero. */
+/** Returns the offset of the first data in [from, to); undefined if all of it is zero. */
 export type FindData = (fd: number, from: number, to: number) => number | undefined;
 
 const RUN_BYTES_MAX = 1024 * 1024;
 const ZEROS = Buffer.alloc(RUN_BYTES_MAX);
 const READS_AT_ONCE = 3;
-/** Limits a run of holes to 1 GiB, because the granules of a run are gone through in one turn. */
+/** Limits a run of holes to 1 GiB, because the granules of a run are scanned without yielding. */
 const HOLE_GRANULES_MAX = 16 * 1024;
 
 /** The granules [start, end), taken from the map and not yet in the stream, and those that the guest wrote to meanwhile. */
@@ -57,7 +57,7 @@ export class DiskCopy {
     this.#findData = options.findData;
   }
 
-  /** Notes that a mirrored write of the guest enters the stream now, so data read there before is stale. */
+  /** Records that a mirrored write of the guest enters the stream now, so data read there before is stale. */
   touch(offset: number, bytes: number): void {
     if (bytes <= 0) {
       return;
@@ -126,7 +126,7 @@ export class DiskCopy {
     return run.end;
   }
 
-  /** Takes a run of dirty granules that is all data or all hole as far as its first granule tells. */
+  /** Claims a run of dirty granules, treated as all data or all hole according to its first granule. */
   #take(start: number): TakenRun {
     const limit = Math.min(this.#map.granuleCount, start + this.#runGranulesMax(start));
     let end = start;
@@ -139,7 +139,7 @@ export class DiskCopy {
     return run;
   }
 
-  /** A long hole may be told in one record; data is read in smaller pieces. */
+  /** A long hole fits in one record; data is read in smaller chunks. */
   #runGranulesMax(start: number): number {
     const offset = start * GRANULE_BYTES;
     const data = this.#findData(this.#file.fd, offset, this.#map.diskBytes);

@@ -17,7 +17,7 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-test("a fault outlives the engine, and each more lets the disk rest longer, up to half a minute", () => {
+test("a fault outlives the engine, and each further one increases the backoff, up to 30 s", () => {
   const first = new DiskFaults(directory, silentLog);
   expect([first.list(), first.restMs]).toEqual([[], 0]);
   first.note("disk0", { message: "worn", isFull: false });
@@ -29,7 +29,7 @@ test("a fault outlives the engine, and each more lets the disk rest longer, up t
   expect([1, 2, 5, 6, 100].map(planRestMs)).toEqual([1_000, 2_000, 16_000, 30_000, 30_000]);
 });
 
-test("what the run directory has no room for is known on, and kept as soon as there is some", () => {
+test("a fault that a full run directory cannot store stays in memory, and is saved once there is space", () => {
   const runDirectory = join(directory, "run");
   const faults = new DiskFaults(runDirectory, silentLog);
   faults.note("disk0", { message: "worn", isFull: false, isIncomplete: true });
@@ -39,7 +39,7 @@ test("what the run directory has no room for is known on, and kept as soon as th
   expect(new DiskFaults(runDirectory, silentLog).isIncomplete).toBe(true);
 });
 
-test("requests that fail together are one failure: a disk with many under way is asked again as soon as one with few", () => {
+test("requests that fail together are one failure: the backoff does not depend on the queue depth", () => {
   const faults = new DiskFaults(directory, silentLog);
   for (let request = 0; request < 8; request += 1) {
     faults.note("disk0", { message: `request ${request}`, isFull: false });
@@ -48,7 +48,7 @@ test("requests that fail together are one failure: a disk with many under way is
   expect(faults.restMs).toBeLessThanOrEqual(1_000);
 });
 
-test("a healed one is not spoken of; if it comes back soon it counts on, if late from the beginning", () => {
+test("a repaired fault is not listed; its count continues if it recurs soon, and restarts otherwise", () => {
   const faults = new DiskFaults(directory, silentLog);
   faults.note("disk0", { message: "worn", isFull: false });
   faults.heal();
@@ -60,7 +60,7 @@ test("a healed one is not spoken of; if it comes back soon it counts on, if late
   expect(late).toMatchObject({ message: "full", isFull: true, count: 1 });
 });
 
-test("a disk that lacks writes lacks them whatever fails next, until it is healed", () => {
+test("an incomplete disk stays incomplete through later failures, until it is repaired", () => {
   const faults = new DiskFaults(directory, silentLog);
   faults.note("disk0", { message: "a write failed", isFull: false, isIncomplete: true });
   faults.note("disk0", { message: "worn", isFull: false });
@@ -70,14 +70,14 @@ test("a disk that lacks writes lacks them whatever fails next, until it is heale
   expect(faults.list()).toMatchObject([{ isIncomplete: false }]);
 });
 
-test("a clock that was set back does not let a disk rest for ever", () => {
+test("a clock that was set back does not extend the backoff", () => {
   const faults = new DiskFaults(directory, silentLog);
   faults.note("disk0", { message: "worn", isFull: false });
   jest.setSystemTime(Date.now() - 3_600_000);
   expect(faults.restMs).toBe(0);
 });
 
-test("both sides know a disk's fault from another reason", () => {
+test("both sides distinguish a disk fault from other reasons", () => {
   expect(isOfDisk(sayDiskFault("disk0", "writing failed"))).toBe(true);
   expect(isOfDisk("epoch 4 is not whole")).toBe(false);
 });

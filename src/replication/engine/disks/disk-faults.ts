@@ -1,9 +1,9 @@
 /**
- * Records the faults of this side's disks across engine restarts: an engine that restarts because of a disk must
- * neither forget why, nor retry at once and for ever. A fault is healed when both sides are in sync again; if it comes
- * back soon, its count goes on from where it was.
+ * Disk fault log of this side. It survives engine restarts, so that an engine that restarts because of a disk neither
+ * forgets why nor retries in a tight loop. A fault is repaired (`isHealed`) when both sides are in sync again; if it
+ * recurs soon, its count continues.
  *
- * The faults are kept as disk-faults.json in the guest's run directory, which does not survive a reboot of the host.
+ * Stored as disk-faults.json in the guest's run directory, which does not survive a host reboot.
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,14 +13,14 @@ import { type Log } from "../../../platform/telemetry/log.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
 
 export type DiskFault = {
-  /** For people: what failed, where, and what to do. */
+  /** User-facing: what failed, where, and the fix. */
   readonly message: string;
-  /** The disk is not broken, but has no room left. */
+  /** The disk is not broken, but out of space. */
   readonly isFull: boolean;
-  /** The disk lacks writes that the guest was told are done, so no guest may run on it. */
+  /** The disk is missing writes that were acknowledged to the guest, so no guest may run on it. */
   readonly isIncomplete?: boolean | undefined;
   readonly count: number;
-  /** A time of the wall clock, because another process reads it. */
+  /** Wall-clock time, because another process reads it. */
   readonly lastAtMs: number;
   readonly isHealed: boolean;
 };
@@ -37,14 +37,14 @@ const FORGET_MS = 10 * 60_000;
  */
 const TOGETHER_MS = 500;
 
-/** Returns how long to leave a disk alone after it has failed `count` times. */
+/** Returns the backoff for a disk that has failed `count` times. */
 export function planRestMs(count: number): number {
   return Math.min(RETRY_LAST_MS, RETRY_FIRST_MS * 2 ** Math.min(count - 1, 10));
 }
 
 /** Returns the fault after a failed request, which counts as a new failure or as part of the last one. */
 export function planFault(before: DiskFault | undefined, now: NewDiskFault, nowMs: number): DiskFault {
-  // A disk that lacks writes still lacks them, whatever fails next.
+  // An incomplete disk stays incomplete, whatever fails next.
   const isIncomplete = now.isIncomplete === true || (before?.isHealed === false && before.isIncomplete === true);
   const fault = { ...now, isIncomplete, lastAtMs: nowMs, isHealed: false };
   if (before === undefined || elapsedSince(before.lastAtMs, nowMs) >= FORGET_MS) {
@@ -66,12 +66,12 @@ export class DiskFaults {
     this.#faults = new Map(Object.entries(readFaults(this.#path)));
   }
 
-  /** Lists the faults that are not healed. */
+  /** Lists the faults that are not repaired. */
   list(): readonly DiskFault[] {
     return [...this.#faults.values()].filter(({ isHealed }) => !isHealed);
   }
 
-  /** Whether a disk lacks writes that the guest was told are done, as far as anybody knows. */
+  /** True if a disk is known to be missing writes that were acknowledged to the guest. */
   get isIncomplete(): boolean {
     return this.list().some(({ isIncomplete }) => isIncomplete === true);
   }
@@ -82,7 +82,7 @@ export class DiskFaults {
     this.keep();
   }
 
-  /** Notes that every disk works again. */
+  /** Records that every disk works again. */
   heal(): void {
     if (this.list().length > 0) {
       this.#faults.forEach((fault, id) => this.#faults.set(id, { ...fault, isHealed: true }));
@@ -91,7 +91,7 @@ export class DiskFaults {
     }
   }
 
-  /** How much longer the disks are to be left alone. */
+  /** The remaining backoff before the disks are retried. */
   get restMs(): number {
     const nowMs = Date.now();
     const rests = this.list().map(({ count, lastAtMs }) => {
@@ -114,7 +114,7 @@ export class DiskFaults {
       replaceFileSync(this.#path, JSON.stringify(Object.fromEntries(this.#faults)));
       this.#isKept = true;
     } catch (error) {
-      this.#log.error({ error, path: this.#path }, "faults of disks cannot be kept: make room in the run directory");
+      this.#log.error({ error, path: this.#path }, "cannot save the disk faults: free some space in the run directory");
     }
   }
 }
@@ -130,8 +130,8 @@ function readFaults(path: string): Readonly<Record<string, DiskFault>> {
 
 const PREFIX = "disk ";
 
-/** Words the message about a failed disk in the form that both sides use. */
+/** Formats a disk fault message in the form that both sides recognize. */
 export const sayDiskFault = (id: string, what: string): string => `${PREFIX}${id}: ${what}`;
 
-/** Whether the reason that the peer gives is a disk of its own. */
+/** Checks whether a reason from the peer is a fault of one of its disks. */
 export const isOfDisk = (reason: string): boolean => reason.startsWith(PREFIX);

@@ -13,14 +13,14 @@ test("a disk that takes far longer than usual is slow, but not for one hiccup", 
   expect(usualMsOf(slow)).toBeCloseTo(2);
 });
 
-test("it is well again when requests are as fast as before, and a slow hour does not become usual", () => {
+test("it recovers when requests are as fast as before, and a slow hour does not become the baseline", () => {
   const slow = observe(usual, ...Array.from({ length: 720 }, () => 100));
   expect(slow.isSlow).toBe(true);
   expect(observe(slow, 3).isSlow).toBe(true);
   expect(observe(slow, 3, 3).isSlow).toBe(false);
 });
 
-test("a fast disk may take ten times as long without holding anybody up", () => {
+test("a very fast disk may take ten times as long without being slow", () => {
   const fast = observe(freshDiskPace, ...Array.from({ length: 20 }, () => 0.05));
   expect(observe(fast, 5, 5, 5).isSlow).toBe(false);
 });
@@ -29,20 +29,20 @@ test("a disk that was slow from the start is slow as well", () => {
   expect(observe(freshDiskPace, 900, 900).isSlow).toBe(true);
 });
 
-test("a disk that was slow from the start is not well again just below that line, so its slowness does not become usual", () => {
+test("a disk that was slow from the start does not recover just below the threshold, so its slowness does not become the baseline", () => {
   const slow = observe(freshDiskPace, 2, 300, 300, ...Array.from({ length: 20 }, () => 200));
   expect(slow.isSlow).toBe(true);
   expect(observe(slow, 80, 80).isSlow).toBe(false);
 });
 
-test("a disk that has always been so is not, and slow growth is followed", () => {
+test("a disk with a constant high latency is not slow, and the baseline follows gradual growth", () => {
   const archive = observe(freshDiskPace, ...Array.from({ length: 20 }, () => 80));
   expect(observe(archive, 200, 200, 200).isSlow).toBe(false);
   const growing = observe(usual, ...Array.from({ length: 400 }, (_, index) => 2 + index / 20));
   expect(growing.isSlow).toBe(false);
 });
 
-test("too few requests say nothing until others have joined them: the slowest disks end no more", () => {
+test("small samples accumulate until they are significant, because the slowest disks complete few requests", () => {
   const few = Array.from({ length: 7 }, () => ({ count: 1, totalMs: 4_000 }));
   const nearly = few.reduce(observePace, usual);
   expect(nearly.isSlow).toBe(false);

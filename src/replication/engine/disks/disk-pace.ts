@@ -1,19 +1,20 @@
 /**
- * Whether a disk has become slow, by its own history: an outlier is noticed before requests take so long that they hold the pair
- * up. Pure: one observation is the requests that ended in a few seconds.
+ * Slow-disk detection against the disk's own latency baseline, so that an outlier is noticed before it delays the pair.
+ * Pure functions; one observation covers the requests that completed in a few seconds.
  *
- * A disk is slow when two observations in a row are far above what is usual for it, and well again after two that are not. What
- * is usual is the geometric mean of those that were not slow: one slow hour must not become usual, nor one fast minute.
+ * A disk is slow after two consecutive observations far above its baseline, and recovers after two that are not. The
+ * baseline is the geometric mean of the observations that were not slow, so neither a slow hour nor a fast minute
+ * dominates it.
  */
 export type DiskPace = {
-  /** Logarithm of the usual milliseconds; undefined before anything was seen. */
+  /** Logarithm of the baseline in milliseconds; undefined before the first observation. */
   readonly usualLog: number | undefined;
   readonly seenCount: number;
-  /** How many observations in a row have contradicted `isSlow`. */
+  /** Number of consecutive observations that contradict `isSlow`. */
   readonly againstCount: number;
   readonly isSlow: boolean;
   readonly meanMs: number;
-  /** Requests that were too few to say anything yet. */
+  /** Requests that are still too few for an observation. */
   readonly gathered: PaceSample;
 };
 
@@ -29,15 +30,15 @@ export const freshDiskPace: DiskPace = {
   gathered: NOTHING,
 };
 
-/** Fewer requests say nothing about a disk's pace, and the slowest disks finish no more in a few seconds. */
+/** Fewer requests are not significant, and the slowest disks complete no more in a few seconds. */
 const REQUESTS_MIN = 4;
 const LEARN_COUNT = 6;
 const WEIGHT = 1 / 16;
 const SLOW_FACTOR = 8;
 const WELL_FACTOR = 4;
-/** A disk that answers faster than this is never slow, because it holds nothing up. */
+/** A latency below this is never slow, because it delays nothing. */
 const SLOW_MS_MIN = 30;
-/** A disk that takes this long is slow, whatever is usual for it. */
+/** A latency of this much is slow, whatever the baseline. */
 const SLOW_MS_ALWAYS = 250;
 const IN_A_ROW = 2;
 
@@ -69,7 +70,7 @@ function seemsSlow(pace: DiskPace, meanMs: number): boolean {
     return true;
   }
   const factor = pace.isSlow ? WELL_FACTOR : SLOW_FACTOR;
-  // A disk without a history is slow from the fixed line on, and is well again only at half of that, like any other.
+  // Without a baseline the fixed threshold applies, and recovery needs half of it, as usual.
   const usualMs = pace.seenCount < LEARN_COUNT ? SLOW_MS_ALWAYS / SLOW_FACTOR : usualMsOf(pace);
   return meanMs > Math.max(SLOW_MS_MIN, factor * usualMs);
 }

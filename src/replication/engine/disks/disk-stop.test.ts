@@ -18,7 +18,7 @@ const pauseBy = (execute: Execute): { begin(): Promise<void>; end(): Promise<voi
   end: () => execute("cont").then(() => undefined),
 });
 
-/** A guest that stands still on its disk, and what it takes to let it go on. */
+/** Creates a guest that is paused by a disk error, and the means to resume it. */
 function createStopped(mayRun = (): boolean => true): {
   disk: "fails" | "hangs" | "works";
   status: string;
@@ -50,14 +50,14 @@ function createStopped(mayRun = (): boolean => true): {
   return world;
 }
 
-test("a guest that has to stand still by the time QEMU has answered is not let go on", async () => {
+test("a guest that must stay paused by the time QEMU responds is not resumed", async () => {
   let askedCount = 0;
   const world = createStopped(() => (askedCount += 1) === 1);
   await jest.advanceTimersByTimeAsync(5_000);
   expect(world.told).toEqual([]);
 });
 
-test("a guest is let go on again and again until its disk answers", async () => {
+test("a guest is resumed repeatedly until its disk responds", async () => {
   const world = createStopped();
   await jest.advanceTimersByTimeAsync(5_000);
   expect(world.told).toEqual(["cont", "cont"]);
@@ -66,7 +66,7 @@ test("a guest is let go on again and again until its disk answers", async () => 
   expect(world.told).toEqual(["cont", "cont", "cont", "healed", "goes on"]);
 });
 
-test("a guest that runs while its disk has answered nothing does not have it back", async () => {
+test("a running guest's disk has not recovered until it completes a request", async () => {
   const world = createStopped();
   world.disk = "hangs";
   await jest.advanceTimersByTimeAsync(60_000);
@@ -76,7 +76,7 @@ test("a guest that runs while its disk has answered nothing does not have it bac
   expect(world.told).toEqual(["cont", "healed", "goes on"]);
 });
 
-test("nothing is said while QEMU does not answer, and it is asked again", async () => {
+test("nothing is reported while QEMU does not respond, and the query is retried", async () => {
   const world = createStopped();
   world.disk = "works";
   world.answersMonitor = false;
@@ -87,7 +87,7 @@ test("nothing is said while QEMU does not answer, and it is asked again", async 
   expect(world.told).toEqual(["cont", "healed", "goes on"]);
 });
 
-test("a guest whose disk lacks writes stands still until they are there", async () => {
+test("a guest with an incomplete disk stays paused until the missing writes are applied", async () => {
   const told: string[] = [];
   const faults = { restMs: 0, isIncomplete: true, heal: () => told.push("healed") } as unknown as DiskFaults;
   const log = { info: () => undefined, warn: () => undefined } as unknown as Log;

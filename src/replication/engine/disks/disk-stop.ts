@@ -1,5 +1,5 @@
 /**
- * Retries a guest that QEMU stopped because a disk failed (werror=stop, rerror=stop), when no standby could take over.
+ * I/O error retry: resumes a guest that QEMU stopped on a disk error (werror=stop, rerror=stop), if no standby can take over.
  * The guest has seen nothing of the error, because QEMU repeats the request when the guest is resumed. It is resumed
  * again and again, with growing pauses, until the disk works.
  *
@@ -13,11 +13,11 @@ import { type DiskFaults } from "./disk-faults.ts";
 export type StoppableGuest = {
   readonly qmp: Pick<QmpClient, "execute">;
   readonly pause: { begin(): Promise<void>; end(): Promise<void> };
-  /** How many requests each of its disks has answered. */
+  /** Returns the number of completed requests of each disk. */
   readonly readAnswered: () => Promise<ReadonlyMap<string, number>>;
 };
 
-/** A disk works again if it has answered, and the resumed guest has run this long without another stop. */
+/** A disk works again if it has completed a request, and the resumed guest has run this long without another stop. */
 const SETTLED_MS = 2_000;
 const RETRY_MS_MIN = 500;
 
@@ -28,17 +28,17 @@ export class DiskStop {
   readonly #complete: () => Promise<void>;
   readonly #onEnded: () => void;
   #timer: NodeJS.Timeout | undefined;
-  /** The disks with failed requests. Each must answer a request before the stop is over. */
+  /** The disks with failed requests. Each must complete a request before the stop is over. */
   readonly #failed = new Set<string>();
-  /** How many requests each disk had answered while the guest stood still. */
+  /** Each disk's count of completed requests while the guest was paused. */
   #answeredBefore: ReadonlyMap<string, number> | undefined;
 
   constructor(options: {
     readonly faults: DiskFaults;
     readonly log: Log;
-    /** Whether nothing else keeps the guest from running. */
+    /** True if nothing else keeps the guest from running. */
     readonly mayRun: () => boolean;
-    /** Gives the disks what a takeover left to be written, the guest standing still; rejects while they refuse. */
+    /** Applies the writes left over from a takeover while the guest is paused; rejects while the disks fail. */
     readonly complete: () => Promise<void>;
     readonly onEnded: () => void;
   }) {
@@ -54,7 +54,7 @@ export class DiskStop {
   }
 
   /**
-   * Begins the retries after the guest was stopped, for the first time or again, and the fault was noted. `disk` is the
+   * Begins the retries after the guest was stopped, for the first time or again, and the fault was recorded. `disk` is the
    * disk on which QEMU stopped it; undefined if the engine did, because a disk lacks writes from a takeover.
    */
   begin(guest: StoppableGuest, disk: string | undefined): void {
@@ -65,7 +65,7 @@ export class DiskStop {
     this.#tryLater(guest);
   }
 
-  /** Ends the retries, because the guest runs again, is gone, or goes on elsewhere. */
+  /** Ends the retries, because the guest runs again, is gone, or continues elsewhere. */
   end(): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;
@@ -88,7 +88,7 @@ export class DiskStop {
     try {
       works = this.#mayRun() && (await this.#letGoOn(guest));
     } catch (error) {
-      this.#log.warn({ error }, "the guest was not let go on after its disk failed");
+      this.#log.warn({ error }, "cannot resume the VM after its disk failed");
     }
     if (this.#timer !== timer) {
       return; // It has stopped again meanwhile, or is gone.
@@ -99,11 +99,13 @@ export class DiskStop {
     }
     this.end();
     this.#faults.heal();
-    this.#log.info({}, "the guest's disk works again");
+    this.#log.info({}, "the VM's disk works again");
     this.#onEnded();
   }
 
-  /** Returns whether the guest runs now and its disks have answered. A disk that hangs is silent, and QEMU may be, too. */
+  /**
+   * Returns whether the guest runs and its disks have completed requests. A hung disk reports no error, and QEMU may hang too.
+   */
   async #letGoOn({ qmp, pause, readAnswered }: StoppableGuest): Promise<boolean> {
     if (this.#faults.isIncomplete) {
       await pause.begin();

@@ -1,7 +1,7 @@
 import { expect, test } from "@jest/globals";
 import { DiskWatch } from "./disk-watch.ts";
 
-test("a disk that was slow is not so any more when its pace is forgotten, and may be slow again", () => {
+test("a reset clears a disk's slow state, and it may become slow again", () => {
   const watch = new DiskWatch();
   const told: [id: string, isSlow: boolean][] = [];
   watch.onChanged = (id, isSlow) => told.push([id, isSlow]);

@@ -1,4 +1,4 @@
-/** How fast each disk of this side answers, and which of them has become slow (disk-pace.ts). */
+/** Latency monitor of this side's disks, which reports those that have become slow (disk-pace.ts). */
 import { type DiskPace, freshDiskPace, observePace, type PaceSample, usualMsOf } from "./disk-pace.ts";
 import { sayDiskFault } from "./disk-faults.ts";
 
@@ -26,7 +26,7 @@ export class DiskWatch {
     }
   }
 
-  /** Begins anew. A disk that was slow is not known to be so any more. */
+  /** Discards all history and clears the slow state. */
   forget(): void {
     const slow = [...this.#paces].filter(([, { isSlow }]) => isSlow).map(([id]) => id);
     this.#paces.clear();
@@ -36,7 +36,7 @@ export class DiskWatch {
     }
   }
 
-  /** Describes, for people, each disk that is slow now. */
+  /** Returns a user-facing message for each slow disk. */
   listSlow(): readonly string[] {
     return [...this.#paces].filter(([, { isSlow }]) => isSlow).map(([id, pace]) => saySlow(id, pace));
   }
@@ -44,7 +44,7 @@ export class DiskWatch {
 
 function saySlow(id: string, pace: DiskPace): string {
   const usual = pace.usualLog === undefined ? "" : `, usually ${sayMs(usualMsOf(pace))}`;
-  const remedy = "look at its volume, and at what else uses it, before it holds the guest up";
+  const remedy = "check its volume and the volume's other users before it slows the VM down";
   return sayDiskFault(id, `a request takes ${sayMs(pace.meanMs)}${usual}: ${remedy}`);
 }
 

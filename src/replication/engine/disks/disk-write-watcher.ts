@@ -1,6 +1,6 @@
 /**
- * Is told of each write to this side's disks: on a primary before the guest learns that the write is done, on a standby
- * before it is applied.
+ * Observer of each write to this side's disks. It is called on a primary before the write completes for the guest, and
+ * on a standby before the write is applied.
  */
 export interface DiskWriteWatcher {
   /** The watcher must not change `data`. `disk` is an index into the guest's disks. */

@@ -37,7 +37,7 @@ export class GenerationStore {
     this.#log = log;
   }
 
-  /** Why the last write failed, with the fix. */
+  /** The last write error, with the fix. */
   get problem(): string | undefined {
     return this.#problem;
   }

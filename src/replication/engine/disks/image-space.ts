@@ -3,7 +3,7 @@ import { statfsSync, statSync } from "node:fs";
 
 const STAT_BLOCK_BYTES = 512;
 
-/** Why the image at `path` must not grow to `bytes`. Like KubeVirt, it counts the image's own blocks and the free ones. */
+/** Returns why the image at `path` must not grow to `bytes`. Like KubeVirt, it counts the image's own blocks and free ones. */
 export function findSpaceShortage(path: string, bytes: number): string | undefined {
   const { size, blocks } = statSync(path);
   if (bytes <= size) {

@@ -1,17 +1,18 @@
 /**
- * Where QEMU's write-blocking mirror jobs send each write of the guest: an NBD server on a unix socket, one export a disk.
+ * Mirror target: the NBD server to which QEMU's write-blocking mirror jobs send each guest write. It listens on a Unix
+ * socket and has one export per disk.
  *
- * A write is answered as soon as the sink has it, not when the standby has it: the guest's output is held until the
- * whole epoch is acknowledged, so nobody outside can know of a write the standby lacks, and the guest does not pay a
- * network round trip for every write. QEMU's `stop` drains these requests, so when the guest stands still the sink
- * has seen exactly the writes of the epoch.
+ * A write is acknowledged as soon as the sink has it, not when the standby has it. The guest's output is buffered until
+ * the whole epoch is acknowledged, so no client can learn of a write that the standby is missing, and writes do not
+ * cost a network round trip. QEMU's `stop` drains these requests, so once the guest is paused the sink has exactly the
+ * epoch's writes.
  *
- * In HighAvailability output is not held, so there the sink says when the standby has a write, and it is answered no sooner.
+ * HighAvailability does not buffer output, so there the reply waits until the sink reports that the standby has the write.
  *
  * Protocol: fixed newstyle handshake with INFO and GO, simple replies, requests WRITE, WRITE_ZEROES, TRIM, FLUSH and
- * DISC (https://github.com/NetworkBlockDevice/nbd/blob/master/doc/proto.md). READ is refused: a target that only takes
- * writes cannot hand stale data back. The socket lets every user in, for QEMU may run as another one than we do: its folder
- * must be closed to all others; NBD itself has no authentication here.
+ * DISC (https://github.com/NetworkBlockDevice/nbd/blob/master/doc/proto.md). READ is refused, so the target can never
+ * return stale data. The socket is open to all users because QEMU may run as another one, and there is no NBD
+ * authentication, so its directory must deny access to everyone else.
  */
 import { createServer, type Server, type Socket } from "node:net";
 import { listenPinned } from "../../../platform/linux/pinned-files.ts";
@@ -22,16 +23,16 @@ export interface MirrorExport {
   readonly bytes: number;
 }
 
-/** What takes the writes; `disk` is the index of the export. */
+/** Receiver of the writes; `disk` is the index of the export. */
 export interface MirrorSink {
   /** `data` belongs to the sink from here on. */
   writeDisk(disk: number, offset: number, data: Buffer): void;
   zeroDisk(disk: number, offset: number, bytes: number): void;
   /** The zeros that follow are a discard: the guest's own disk may hold anything there. */
   noteDiscard(disk: number, offset: number, bytes: number): void;
-  /** Resolves when the last write may be answered; undefined if it may be answered at once. */
+  /** Resolves when the last write may be acknowledged; undefined if there is no need to wait. */
   acknowledged(): Promise<void> | undefined;
-  /** Returns a promise while the sink is full: the answers, and so the guest's writes, wait for it. */
+  /** Returns a promise while the sink is full: the replies, and so the guest's writes, wait for it. */
   room(): Promise<void> | undefined;
 }
 
@@ -56,7 +57,7 @@ export class MirrorTarget {
   readonly #pin: Pin;
   readonly #server: Server;
   readonly #connections = new Map<Socket, MirrorConnection>();
-  /** Counts connections that ended without notice, because a write may have been under way on them. */
+  /** Counts connections that closed without DISC, and so possibly with a write in flight. */
   #cutCount = 0;
   #whenLeft: () => void = () => undefined;
 
@@ -69,7 +70,7 @@ export class MirrorTarget {
     return this.#pin.name;
   }
 
-  /** Whether answers to QEMU wait for room in the sink. */
+  /** True while replies to QEMU wait for the sink. */
   get isFull(): boolean {
     return [...this.#connections.values()].some(({ isWaiting }) => isWaiting);
   }
@@ -113,7 +114,7 @@ type MirrorRequest = {
   readonly cookie: bigint;
   readonly offset: number;
   readonly length: number;
-  /** Bytes of the disk. */
+  /** The disk's size in bytes. */
   readonly limit: number;
 };
 type Phase = "flags" | "option" | "request" | "payload" | "closed";
@@ -124,18 +125,16 @@ class MirrorConnection {
   readonly #exports: readonly MirrorExport[];
   readonly #sink: MirrorSink;
   #phase: Phase = "flags";
-  /** Whether QEMU has sent its request to disconnect. */
   hasSaidEnd = false;
   #disk = -1;
   #noZeroes = false;
-  /** Bytes of a header that has not arrived whole. */
   #rest: Buffer = Buffer.alloc(0);
   #payload: Buffer = Buffer.alloc(0);
   #payloadBytes = 0;
   #payloadOffset = 0;
   #cookie = 0n;
   #answers: Buffer[] = [];
-  /** Whether its answers wait for room in the sink. */
+  /** True while replies wait for the sink. */
   isWaiting = false;
 
   constructor(socket: Socket, exports: readonly MirrorExport[], sink: MirrorSink) {
@@ -180,7 +179,7 @@ class MirrorConnection {
     }
   }
 
-  /** Bytes of one whole header or option taken from the front; 0 when more have to arrive. */
+  /** Consumes one complete header or option and returns its length, or 0 if it is incomplete. */
   #takeHeader(bytes: Buffer): number {
     switch (this.#phase) {
       case "flags":
@@ -310,7 +309,7 @@ class MirrorConnection {
     return REQUEST_BYTES;
   }
 
-  /** False when the write lies outside of the disk: the payload that follows could not be told from requests. */
+  /** False when the write lies outside of the disk: the payload that follows could not be distinguished from requests. */
   #beginWrite(request: Omit<MirrorRequest, "type">): boolean {
     const { cookie, offset, length, limit } = request;
     if (offset + length > limit) {

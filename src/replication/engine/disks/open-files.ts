@@ -1,7 +1,7 @@
-/** Which files a QEMU has open. Paths do not tell: a volume may have been replaced under the same name. */
+/** Open-file check for a QEMU process. Paths are not enough: a volume may have been replaced under the same name. */
 import { type BigIntStats, fstatSync, readdirSync, statSync } from "node:fs";
 
-/** Whether process `pid` has the very file or block device open that is behind `fd` here. */
+/** Checks whether process `pid` has the same file or block device open as the local `fd`. */
 export function hasOpen(pid: number, fd: number): boolean {
   const wanted = identify(fstatSync(fd, { bigint: true }));
   const descriptors = `/proc/${pid.toString()}/fd`;

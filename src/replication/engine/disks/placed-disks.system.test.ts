@@ -76,7 +76,7 @@ test("a disk of the pod takes the size of the other side's", () => {
   expect(disks).toMatchObject([{ isElastic: true, isReadOnly: true }]);
 });
 
-test("so does an image file, which KubeVirt makes of another length on each side", () => {
+test("so does an image file, which KubeVirt creates with a different size on each side", () => {
   const isFile = (path: string): boolean => path === "/proc/7/root/disks/a.img";
   const place = (path: string): boolean | undefined =>
     placeDisks([root], { disks: [disk({ path })] }, { ...files, isFile }).disks[0]?.isElastic;
@@ -100,7 +100,7 @@ test.each([
     disks: [disk({ path: "json:{" })],
     says: [],
   },
-])("a disk that cannot be placed is told: $when", ({ disks, says }) => {
+])("a disk that cannot be resolved is reported: $when", ({ disks, says }) => {
   expect(placeDisks([root], { disks }, files)).toMatchObject({
     disks: [],
     missing: [textWith(says)],

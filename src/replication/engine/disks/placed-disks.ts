@@ -1,4 +1,4 @@
-/** Where the disks that an assignment names are: in QEMU, and as a file or block device that this process can open. */
+/** Disk resolution: maps assigned disks to QEMU's block nodes, and to paths that this process can open. */
 import { findDisk, parseFilename } from "../../../lib/qemu-disks.ts";
 import { type DiskAssignment } from "../../core/assignment.ts";
 import { type MachineDisk } from "../../../platform/qemu/machine.ts";
@@ -6,7 +6,7 @@ import { type MachineDisk } from "../../../platform/qemu/machine.ts";
 export type PlacedDisk = {
   /** The name by which both engines know the disk. */
   readonly id: string;
-  /** What QEMU's block commands take for it; may differ between the sides. */
+  /** The disk's name in QEMU's block commands; may differ between the sides. */
   readonly device: string;
   /** This process's name for the disk. In a pod it has to be pinned for each use (platform/linux/pinned-path.ts). */
   readonly path: string;
@@ -20,7 +20,7 @@ export type PlacedDisk = {
 
 export type DiskPlacing = {
   readonly disks: readonly PlacedDisk[];
-  /** Says, for people, why each of the other disks could not be placed. */
+  /** A user-facing message for each disk that could not be resolved. */
   readonly missing: readonly string[];
 };
 
@@ -50,15 +50,15 @@ export function placeDisks(
     if (found === undefined || path === undefined) {
       missing.push(
         found === undefined
-          ? `disk ${id} is not in QEMU (no device ${device} with a medium): name the disks that the guest has`
-          : `disk ${id} is no file and no block device (${found.path}): give the guest a raw volume`,
+          ? `disk ${id} is not in QEMU (no device ${device} with a medium): name the disks that the VM has`
+          : `disk ${id} is neither a file nor a block device (${found.path}): give the VM a raw volume`,
       );
       continue;
     }
     const { isReadOnly, bytes } = found;
     const ownPath = files.own(path);
     if (!files.isDisk(ownPath)) {
-      missing.push(`disk ${id} (${path}) is no file or block device that QEMU has open: restart the VM`);
+      missing.push(`disk ${id} (${path}) is not a file or block device that QEMU has open: restart the VM`);
       continue;
     }
     disks.push({

@@ -6,7 +6,7 @@ import { failureWith } from "../../../../test/fixtures/messages.ts";
 import { GRANULE_BYTES } from "./dirty-map.ts";
 import { type DiskCopies, type DiskStream, hashGranule, PrimaryDisks } from "./primary-disks.ts";
 
-/** A stream as the standby takes it: what was sent, in order, laid over the copy that the standby has. */
+/** A fake stream that applies what is sent, in order, to the standby's copy. */
 class Stream implements DiskStream, DiskCopies {
   readonly copies = this;
   readonly copy: Buffer;
@@ -52,7 +52,7 @@ class Stream implements DiskStream, DiskCopies {
   }
 }
 
-/** What an ended session's stream does: it swallows what it is given. */
+/** The stream of an ended session, which discards everything. */
 class EndedStream extends Stream {
   override sendDisk(): void {
     return;
@@ -106,7 +106,7 @@ test("a session that ended while disks were compared takes nothing from the next
   expect(copy.equals(content)).toBe(true);
 });
 
-test("what is read to be compared is asked for, and not read any more when the session has ended", async () => {
+test("comparison reads are throttled, and stop when the session has ended", async () => {
   const copy = staleCopy();
   const stream = new Stream(copy);
   disks.beginSession(stream, "hashes");
@@ -117,7 +117,7 @@ test("what is read to be compared is asked for, and not read any more when the s
   expect(stream.comparedBytes).toBe(diskLength);
 });
 
-test("a whole copy sends everything; one that was interrupted compares what had arrived and sends the rest", async () => {
+test("a full copy sends everything; one that was interrupted compares what had arrived and sends the rest", async () => {
   const copy = Buffer.from(content);
   const first = new Stream(copy);
   expect(disks.beginSession(first, "full")).toBe(false);
@@ -133,7 +133,7 @@ test("a whole copy sends everything; one that was interrupted compares what had 
   expect(disks.leftBytes).toBe(0);
   disks.endSession();
 
-  // The next one that is asked for begins anew.
+  // The next requested full copy starts from scratch.
   expect(disks.beginSession(new Stream(copy), "full")).toBe(false);
 });
 

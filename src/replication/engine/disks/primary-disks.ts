@@ -1,6 +1,6 @@
 /**
- * The disks of the guest that runs here: each write comes in through the mirror target, goes into the replication stream while
- * there is one, and into a map of what the standby lacks while there is none.
+ * The primary's disks. Each write arrives through the mirror target, and goes into the replication stream or, without a
+ * session, into the dirty map.
  */
 import { createHash } from "node:crypto";
 import { type FileHandle } from "node:fs/promises";
@@ -18,18 +18,18 @@ import { MirrorTarget, type MirrorSink } from "./mirror-target.ts";
 import { type PlacedDisk } from "./placed-disks.ts";
 import { type SharedPath } from "./qemu-files.ts";
 
-/** Where copies of disks go while a session lasts. */
+/** Destination of the background copy during a session. */
 export interface DiskCopies extends CopyStream {
   /** Resolves when `bytes` may be read for a comparison, which slows the guest as much as a copy does. */
   awaitReading(bytes: number): Promise<void>;
 }
 
-/** Where mirrored writes go while a session lasts. */
+/** Destination of mirrored writes during a session. */
 export interface DiskStream {
   readonly copies: DiskCopies;
   sendDiskWrite(disk: number, offset: number, data: Buffer): void;
   sendDiskWriteZero(disk: number, offset: number, bytes: number): void;
-  /** Returns a promise while the stream is full. Unlike the `room` of copies, it does not wait for their pace. */
+  /** Returns a promise while the stream is full. Unlike the `room` of copies, it does not apply the resync rate limit. */
   writeRoom(): Promise<void> | undefined;
   /** Resolves when the standby has the last write; undefined if the guest need not wait for that. */
   acknowledged(): Promise<void> | undefined;
@@ -40,10 +40,9 @@ type PrimaryDisk = {
   readonly file: FileHandle;
   readonly bytes: number;
   readonly isDevice: boolean;
-  /** What the standby lacks, apart from what is in the stream. */
+  /** The granules that the standby is missing, apart from those in the stream. */
   readonly lacking: DirtyMap;
   copy: DiskCopy | undefined;
-  /** Bytes that the standby may lack, because they have not been compared yet. */
   uncomparedBytes: number;
   /** The granules that the guest has discarded, which may differ from the standby's; undefined before the first. */
   discarded: DirtyMap | undefined;
@@ -73,15 +72,15 @@ export class PrimaryDisks implements MirrorSink {
   #known = false;
   /** Writes went unseen since the last full comparison. */
   #hasGap = false;
-  /** A whole copy was begun, and is not complete. */
+  /** A full copy has started and is not complete. */
   #isFullBegun = false;
   /**
-   * How long the guest's writes wait if this process dies. The guest must not learn that an unmirrored write is done
-   * while its output lease may still let it tell others.
+   * Time for which the guest's writes block if this process dies. An unmirrored write must not complete while the
+   * output lease may still let the guest report it to clients.
    */
   readonly #reconnectSeconds: number;
   onMirrorLost: (device: string, reason: string) => void = () => undefined;
-  /** Hears of each write that is seen. */
+  /** Notified of each mirrored write. */
   watcher: DiskWriteWatcher | undefined;
 
   private constructor(disks: readonly PrimaryDisk[], reconnectSeconds: number) {
@@ -120,14 +119,14 @@ export class PrimaryDisks implements MirrorSink {
     await Promise.allSettled(this.#disks.map(({ file }) => file.datasync()));
   }
 
-  /** Whether the maps hold everything since the last session: then a delta suffices. */
+  /** True if the maps cover every write since the last session, so that a delta suffices. */
   get isKnown(): boolean {
     return this.#known && !this.#hasGap;
   }
 
   /**
    * Starts the mirrors that show the guest's writes. If one disk could not be mirrored or has lost its mirror, all are
-   * started anew. What was written in between is unknown, so the disks will be compared.
+   * restarted. What was written in between is unknown, so the disks will be compared.
    */
   async startMirrors(qmp: QmpClient, socket: SharedPath): Promise<void> {
     await this.stopMirrors();
@@ -148,7 +147,7 @@ export class PrimaryDisks implements MirrorSink {
     }
   }
 
-  /** Resolves when QEMU has ended its mirrors; true when it did so in order: no write of the guest went unseen. */
+  /** Resolves when QEMU has ended its mirrors; with true if it did so cleanly and no guest write was missed. */
   async whenLeft(): Promise<boolean> {
     const areAllSeen = this.#mirrors.length > 0 && !this.#hasGap;
     return (await this.#target?.whenLeft()) === true && areAllSeen;
@@ -252,7 +251,7 @@ export class PrimaryDisks implements MirrorSink {
   }
 
   /**
-   * Copies what the standby lacks; resolves when it lacks nothing, or the session has ended. All sessions share the
+   * Copies the dirty granules; resolves when none is left, or the session has ended. All sessions share the
    * map, so an ended session must take nothing from it: those granules would be sent nowhere, and the current session
    * would never know.
    */
@@ -313,7 +312,7 @@ export class PrimaryDisks implements MirrorSink {
 
   // For verifications.
 
-  /** Fills `target` with what a disk has at `offset`; false: nothing but a hole, and `target` may hold anything. */
+  /** Reads from `offset` into `target`. Returns false for a hole, and then leaves `target` unchanged. */
   async readPart(disk: number, offset: number, target: Buffer): Promise<boolean> {
     const source = this.#disks[disk];
     if (source === undefined || findData(source.file.fd, offset, offset + target.length) === undefined) {
@@ -327,7 +326,7 @@ export class PrimaryDisks implements MirrorSink {
     }
   }
 
-  /** Whether the guest has discarded some of the granule at `offset` since both sides were known to have the same there. */
+  /** True if the guest has discarded part of the granule at `offset` since it was last known to match on both sides. */
   wasDiscarded(disk: number, offset: number): boolean {
     return this.#disks[disk]?.discarded?.has(offset / GRANULE_BYTES) ?? false;
   }
@@ -339,7 +338,7 @@ export class PrimaryDisks implements MirrorSink {
     this.#disks[disk]?.discarded?.clear(offset / GRANULE_BYTES);
   }
 
-  /** Writes from now on belong to `epoch`. Called while the guest stands still. */
+  /** Writes from now on belong to `epoch`. Called while the guest is paused. */
   setEpoch(epoch: number): void {
     this.#epoch = epoch;
     this.watcher?.beginEpoch(epoch);
@@ -355,7 +354,7 @@ export class PrimaryDisks implements MirrorSink {
     }
   }
 
-  /** The stream is gone: what was not acknowledged is lacking again. */
+  /** Detaches the stream and marks unacknowledged writes as dirty. */
   endSession(): void {
     for (const { disk, offset, bytes } of this.#unacknowledged) {
       this.#disks[disk]?.lacking.mark(offset, bytes);
@@ -388,17 +387,17 @@ const leftOf = ({ lacking, uncomparedBytes }: PrimaryDisk): number =>
 
 function readFailure({ id, path }: PlacedDisk, cause: unknown): DiskReadFailure {
   const why = messageOf(cause);
-  const remedy = "the standby cannot be given what is there: mend the volume, or move the guest off it";
+  const remedy = "the data cannot be copied to the standby: repair the volume, or move the VM off it";
   const says = sayDiskFault(id, `reading ${path} failed: ${why}; ${remedy}`);
   return new DiskReadFailure({ code: "DiskReadFailed", disk: id }, says, { cause });
 }
 
 const HASH_CHUNK_GRANULES = 16;
-/** What a granule of zeros hashes to: all zero, so that holes need not be read on either side. */
+/** A zero granule hashes to zeros, so that holes need not be read on either side. */
 const ZERO_HASH = Buffer.alloc(16);
 const ZERO_GRANULE = Buffer.alloc(GRANULE_BYTES);
 
-/** 16 bytes that tell a granule's content: half of a SHA-256, or zeros for zeros. */
+/** A granule's 16-byte hash: half of a SHA-256, or zeros for zeros. */
 export function hashGranule(data: Buffer): Buffer {
   if (data.length === GRANULE_BYTES ? data.equals(ZERO_GRANULE) : data.every((byte) => byte === 0)) {
     return ZERO_HASH;

@@ -4,7 +4,7 @@
  * The sockets and pipes that both use are in one directory that QEMU's user may write to. It was made when this QEMU
  * was prepared for Twinrun.
  *
- * What comes from here are names. The pod can change what they lead to, so each use has to pin them (platform/linux/pinned-path.ts).
+ * The results are only paths. The pod can change their targets, so each use has to pin them (platform/linux/pinned-path.ts).
  */
 import { join } from "node:path";
 import { statPinned } from "../../../platform/linux/pinned-files.ts";
@@ -24,17 +24,17 @@ export class QemuFiles {
     this.#sharedDirectory = sharedDirectory;
   }
 
-  /** A path of QEMU's as this process has to name it. */
+  /** Translates one of QEMU's paths for this process. */
   own(path: string): string {
     return nameInRoot(this.#root, path);
   }
 
-  /** Whether what is at a path as {@link own} gives it is a regular file; it need not be there. */
+  /** Checks whether a path from {@link own} exists and is a regular file. */
   isFile(ownPath: string): boolean {
     return statPinned(ownPath)?.isFile() === true;
   }
 
-  /** Whether a path as {@link own} gives it leads to a file or block device that QEMU has open. */
+  /** Checks whether a path from {@link own} is a file or block device that QEMU has open. */
   isDisk(ownPath: string): boolean {
     return isOpenDisk(ownPath);
   }

@@ -33,7 +33,7 @@ const image: MachineDisk = {
   isFirmware: false,
 };
 
-/** With a QEMU (test/contract/qemu-raw-node.test.ts has real ones) that has no jobs, no nodes, and refuses one command. */
+/** Uses a fake QEMU (test/contract/qemu-raw-node.test.ts has real ones) that has no jobs, no nodes, and refuses one command. */
 function makeRaw(disk: Partial<MachineDisk>, runState: Machine["runState"], refused = ""): Promise<RawDisks> {
   const qmp = {
     onEvent: () => () => undefined,
@@ -76,7 +76,7 @@ test.each([
     says: "ENOENT",
   },
   { when: "the guest runs", runState: "running", disk: {}, refused: "", says: [] },
-] as const)("what stands in the way is told, and nothing stays behind: $when", async (row) => {
+] as const)("a failure is reported, and nothing is left behind: $when", async (row) => {
   const { isChanged, failed } = await makeRaw(row.disk, row.runState, row.refused);
   expect(isChanged).toBe(false);
   expect(failed).toEqual([textWith("root", row.says, varying(/(?<=MiB\D+)\d+/))]);

@@ -1,11 +1,11 @@
 /**
- * Converts to raw the disks that the engine has to copy and that are not raw: the qcow2 images in which KubeVirt keeps
+ * Raw conversion of replicated disks that have another format: the qcow2 images in which KubeVirt keeps
  * disks that live in the pod.
  *
  * The raw image, PATH.twinrun, is a sparse file beside the original, with the same owner. On a primary it gets the
  * disk's content before the guest runs (that could not be done safely later); on a standby it gets it from the primary.
  * A disk that an earlier engine of this QEMU has converted is left alone; a conversion during which an engine died is
- * done anew.
+ * repeated.
  */
 import { constants } from "node:fs";
 import { open, stat, statfs, unlink } from "node:fs/promises";
@@ -18,13 +18,13 @@ import { type Machine, type MachineDisk } from "../../../platform/qemu/machine.t
 import { type QmpClient } from "../../../platform/qemu/qmp-client.ts";
 import { addRawNode, copyToRawNode, removeRawNode, swapRawNode } from "../../../platform/qemu/raw-node.ts";
 
-/** How far the copy of a disk is. */
+/** Progress callback of a disk's conversion. */
 export type RawProgress = (id: string, percent: number) => void;
 
 export type RawDisks = {
-  /** Whether a disk is another file now than QEMU said before. */
+  /** True if a disk's file has changed since QEMU was queried. */
   readonly isChanged: boolean;
-  /** Says, for people, why each disk that is still not raw could not be converted. */
+  /** A user-facing message for each disk that could not be converted. */
   readonly failed: readonly string[];
 };
 
@@ -48,7 +48,9 @@ export async function makeDisksRaw(wanted: readonly DiskAssignment[], context: C
       await makeRaw(each, context);
     } catch (error) {
       const reason = messageOf(error);
-      failed.push(`disk ${each.id} lives in the pod and was not made raw: ${reason}${await readRoom(each, context)}`);
+      failed.push(
+        `disk ${each.id} lives in the pod and could not be converted to raw: ${reason}${await readRoom(each, context)}`,
+      );
     }
   }
   return { isChanged: found.length > failed.length, failed };
@@ -68,7 +70,7 @@ async function makeRaw({ id, index, device, disk }: Found, context: Context): Pr
   const { qmp, machine, files, onProgress } = context;
   const path = `${pathOf(disk)}${SUFFIX}`;
   if (machine.runState === "running" || machine.runState === "suspended") {
-    throw new Error("its guest runs already; stop and start the guest");
+    throw new Error("the VM is already running; stop and start it");
   }
   await removeRawNode(qmp, index);
   // A link in the image's place is replaced, not followed.
@@ -124,7 +126,7 @@ async function readRoom({ disk }: Found, { files }: Context): Promise<string> {
       statfs(pinned),
     );
     const [size, room] = [disk.bytes, bavail * bsize].map((bytes) => Math.round(bytes / 2 ** 20));
-    return `; it holds up to ${size} MiB, the pod's storage has room for ${room}: free some on the node, or use a volume (PVC)`;
+    return `; it holds up to ${size} MiB, the pod's storage has space for ${room}: free some on the node, or use a volume (PVC)`;
   } catch {
     return "";
   }

@@ -32,7 +32,7 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-test("a file takes the size that it is told", async () => {
+test("a file is resized on request", async () => {
   const disk = await StandbyDisk.open({ id: "disk", path: file }, applyHole);
   disk.resize(BYTES / 2);
   expect([disk.bytes, statSync(file).size]).toEqual([BYTES / 2, BYTES / 2]);
@@ -55,7 +55,7 @@ test("a file does not grow beyond the space of its volume", async () => {
 });
 
 test.each(Array.from({ length: 16 }, (_, index) => index))(
-  "a write that is given just as the one before is done, %i turns later, is written too",
+  "a write that is queued %i ticks after the previous one completes is written too",
   async (turns) => {
     const disk = await StandbyDisk.open({ id: "disk", path: file }, () => {
       let later = Promise.resolve();
@@ -89,7 +89,7 @@ test("a disk that fails says so once, by its name, and nothing is written after 
   expect(readFileSync(file).every((byte) => byte === 7)).toBe(true);
 });
 
-test("a request that does not come back is a failure as well", async () => {
+test("a request that does not complete is a failure as well", async () => {
   const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
   const failures: string[] = [];
   disk.onFailed = ({ message }) => failures.push(message);
@@ -101,7 +101,7 @@ test("a request that does not come back is a failure as well", async () => {
   await disk.close();
 });
 
-/** Whose writes are made durable only when the test says so. */
+/** Opens a disk whose syncs complete only when the test allows it. */
 async function openLazily(): Promise<{ readonly disk: StandbyDisk; readonly syncs: (() => void)[] }> {
   const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
   const syncs: (() => void)[] = [];
@@ -126,7 +126,7 @@ test("a disk that is slower than the links has not failed: it may take its time 
   await disk.close();
 });
 
-test("what is not durable waits, and is made so as it comes: there is never much of it", async () => {
+test("writes are synced continuously, so the backlog stays small", async () => {
   const { disk, syncs } = await openLazily();
   const chunk = Buffer.alloc(4 << 20, 9);
   const write = async (): Promise<void> => {
@@ -147,7 +147,7 @@ test("what is not durable waits, and is made so as it comes: there is never much
   await disk.close();
 });
 
-test("of a slow disk less waits: a sender is held back for moments, not for seconds", async () => {
+test("a slow disk gets a smaller backlog, so the sender is blocked only briefly", async () => {
   const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
   const write = async (mib: number): Promise<void> => {
     disk.write(0, Buffer.alloc(mib << 20, 9));
@@ -162,7 +162,7 @@ test("of a slow disk less waits: a sender is held back for moments, not for seco
   await disk.close();
 });
 
-test("what a disk did not take while it hung is written when it answers again, in its order", async () => {
+test("writes that a hung disk missed are repeated in order when it responds again", async () => {
   const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
   const writev = disk.file.writev.bind(disk.file);
   const hang = Promise.withResolvers<undefined>();
@@ -204,7 +204,7 @@ test("what could not be made durable is written once more: the kernel may have d
   await disk.close();
 });
 
-test("a sync that waited for one that failed does not pass for its success", async () => {
+test("a sync that waited for a failed one does not report success", async () => {
   const disk = await StandbyDisk.open({ id: "disk0", path: file }, applyHole);
   const datasync = disk.file.datasync.bind(disk.file);
   const begun = Promise.withResolvers<undefined>();
@@ -249,8 +249,8 @@ test("where a guest has written since, what could not be made durable is not wri
   await disk.close();
 });
 
-/** A thin volume without room: the device takes writes, and the kernel cannot write them back. */
-test("a volume that was full and has room again holds everything that the kernel had dropped", async () => {
+/** A full thin volume: the device accepts writes, but writeback fails. */
+test("a volume that was full and has space again holds everything that the kernel had dropped", async () => {
   const pool = join(directory, "pool");
   mkdirSync(pool);
   execFileSync("mount", ["-t", "tmpfs", "-o", "size=2m", "none", pool]);
@@ -299,7 +299,7 @@ describe("a block device", () => {
     disk.zero(BYTES - 512, 512);
     await disk.settle();
 
-    // QEMU would find it now, and so does who reads past the page cache.
+    // It is now visible to QEMU and any other direct reader.
     const { file: reading, bytes, isDevice } = await openForReading(device);
     expect([bytes, isDevice]).toEqual([BYTES, true]);
     const read = allocateAligned(BYTES);

@@ -4,8 +4,8 @@
  * The image is written underneath a QEMU that waits in `-incoming defer`; its block node is inactive until the takeover
  * (not locked, caches invalid), so nobody else touches the file. Neighbouring writes are joined into one system call.
  *
- * A block device is written through the page cache as well. QEMU, which goes past it, still finds what was written: the kernel
- * writes back what it has of a place before it lets a direct read or write get there.
+ * A block device is written through the page cache as well. QEMU, which bypasses it, still finds what was written: the kernel
+ * writes back a range's dirty pages before any direct I/O to it.
  *
  * A kernel that cannot write data back drops it, and reports that once. So every write is kept here until it is known
  * to be durable, and can be repeated after the disk has failed for a while. The caller must keep that backlog small by
@@ -33,7 +33,7 @@ type Write = {
   readonly offset: number;
   readonly data: Buffer | undefined;
   readonly bytes: number;
-  /** If set, nothing is written: this is called when its turn comes, and later writes wait for it. */
+  /** If set, the entry is not a write: this runs in queue order, and later writes wait for it. */
   readonly look?: () => Promise<void>;
   /** Replaces the usual time limit. */
   readonly limitMs?: number;
@@ -57,7 +57,7 @@ const STALL_MS = 5_000;
  */
 const WAITING_MS = 300;
 const WAITING_BYTES = { min: 8 * 1024 * 1024, first: 32 * 1024 * 1024, max: 64 * 1024 * 1024 };
-/** The time that fewer bytes take says nothing about the disk's pace. */
+/** Smaller syncs give no meaningful throughput. */
 const PACE_BYTES_MIN = 1024 * 1024;
 /** The time limit of a sync, which waits for the whole backlog and for other writers to the same device. */
 const SYNC_STALL_MS = 30_000;
@@ -78,7 +78,7 @@ export class StandbyDisk {
   readonly isDevice: boolean;
   /** False once the device has refused to write zeros by itself. */
   #deviceZeros = true;
-  /** The writes that were given and are not written yet. */
+  /** Writes that are not yet applied. */
   #queue: Write[] = [];
   /** The writes that are written but not known to be durable. */
   #unsynced: Write[] = [];
@@ -180,7 +180,7 @@ export class StandbyDisk {
   }
 
   /**
-   * Like `settle`, but also waits for a sync under way. Then this process may end, and the next one is told of whatever
+   * Like `settle`, but also waits for a sync under way. Then this process may exit, and the next one gets an error for whatever
    * the kernel cannot write back.
    */
   async rest(): Promise<void> {
@@ -206,7 +206,7 @@ export class StandbyDisk {
   }
 
   /**
-   * Like `retry`, for a disk on which a guest has run since and now stands still. A page that no longer reads as it was
+   * Like `retry`, for a disk on which a guest has run since and is now paused. A page that no longer reads as it was
    * written is skipped, because the guest has overwritten it: after a failed write-back the kernel marks a page clean,
    * but keeps its content.
    */
@@ -245,7 +245,7 @@ export class StandbyDisk {
     this.#throwFailure();
   }
 
-  /** Too much waits for the disk. */
+  /** True while the backlog is at its limit. */
   get isBehind(): boolean {
     return this.#waitingBytes >= this.#waitingBytesMax;
   }
@@ -258,24 +258,24 @@ export class StandbyDisk {
     }
   }
 
-  /** To be called when reading it failed: what it holds cannot be known. */
+  /** Marks the disk as failed after a read error, because its content is unknown. */
   readFailed(cause: unknown): StandbyDiskFailure {
     return this.#fail("reading", cause);
   }
 
-  /** How long requests took since the last call. */
+  /** Request count and time since the last call. */
   takeSample(): DiskSample {
     const before = this.#sampled;
     this.#sampled = this.#totals;
     return { count: this.#totals.count - before.count, totalMs: this.#totals.totalMs - before.totalMs };
   }
 
-  /** How long requests took since the disk was opened. */
+  /** Request count and time since the disk was opened. */
   get totals(): DiskSample {
     return this.#totals;
   }
 
-  /** To be called now and then: a request that does not come back is a failure as well. */
+  /** Fails the disk if a request has timed out. Call periodically. */
   checkStall(nowMs: number): void {
     const late = [...this.#limitsMs].find(([untilMs]) => nowMs > untilMs);
     if (late !== undefined && this.failure === undefined) {
@@ -336,7 +336,7 @@ export class StandbyDisk {
   #fail(operation: "reading" | "writing" | "extending", cause: unknown): StandbyDiskFailure {
     if (this.failure === undefined) {
       const { code: errno = "unknown", message } = cause as NodeJS.ErrnoException;
-      const remedy = `${operation === "extending" ? "enlarge" : "free"} or replace the standby's volume, then it is synchronised anew`;
+      const remedy = `${operation === "extending" ? "enlarge" : "free"} or replace the standby's volume, then it is resynced`;
       const says = sayDiskFault(this.id, `${operation} ${this.path} failed: ${message}; ${remedy}`);
       const detail = { code: "StandbyDiskFailed", disk: this.id, path: this.path, errno } as const;
       this.failure = new StandbyDiskFailure(detail, says, { cause });
@@ -435,7 +435,7 @@ export class StandbyDisk {
     }
   }
 
-  /** What is written next: a zero run alone, or data that is contiguous; nothing once the disk has failed. */
+  /** The next batch: a zero run alone, or data that is contiguous; nothing once the disk has failed. */
   #listBatch(): Write[] {
     const [first] = this.#queue;
     if (first === undefined || this.failure !== undefined) {

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "@jest/globals";
 import { hasSameEnd, listAwaitedFiles } from "./stuck-requests.ts";
 
-test("a process that reads what nobody writes waits for that file, and for none once it has it", async () => {
+test("a process that blocks on a read is waiting for that file until the read completes", async () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-stuck-"));
   const path = join(directory, "pipe");
   execFileSync("mkfifo", [path]);

@@ -1,6 +1,6 @@
 /**
- * Disk writes of a guest of HighAvailability that wait for the standby: those of one turn of the event loop are a batch, which is an
- * epoch of the session; each is answered when its epoch is acknowledged.
+ * Write batches in HighAvailability, where disk writes wait for the standby. The writes of one event loop turn form a
+ * batch, which is one epoch of the session. They complete when that epoch is acknowledged.
  */
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 
@@ -44,7 +44,7 @@ export class WriteBatches {
     return epoch;
   }
 
-  /** Answers the guest's writes of all epochs up to `throughEpoch`; Infinity answers all that wait. */
+  /** Completes the guest's writes of all epochs up to `throughEpoch`; Infinity completes all of them. */
   answer(throughEpoch: number): void {
     for (let [first] = this.#batches; first !== undefined && first.epoch <= throughEpoch; [first] = this.#batches) {
       this.#batches.shift();

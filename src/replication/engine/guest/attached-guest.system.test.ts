@@ -40,7 +40,7 @@ async function attachStandby(attached: AttachedGuest): Promise<StandbyDisk> {
   return present(attached.standbyDisks[0], "a disk");
 }
 
-test("what a QEMU that waits holds is told to the next engine: once, and of no other QEMU", async () => {
+test("a waiting QEMU's checkpoint is passed to the next engine once, and only for that QEMU", async () => {
   const holding = { session: "2.n.1", epoch: 8 };
   const attachTo = async (startTime: string): Promise<AttachedGuest> => {
     const attached = createAttached();
@@ -60,7 +60,7 @@ test("what a QEMU that waits holds is told to the next engine: once, and of no o
   await Promise.all([before, after, other].map((each) => each.letGo()));
 });
 
-test("nothing is told of disks that may lack something: the last engine's writes failed, or fail only now", async () => {
+test("no checkpoint is passed on if the last engine's disk writes failed, or fail only now", async () => {
   const holding = { session: "2.n.1", epoch: 8 };
   const attached = createAttached();
   const found = { pid: process.pid, startTime: "100" };
@@ -95,7 +95,7 @@ test("no session begins before what a takeover left is durable, however often th
   expect(attached.standbyDisks).toEqual([]);
 });
 
-test("mirrors that a busy disk kept from starting are started anew for the next session", async () => {
+test("mirrors that a busy disk kept from starting are restarted for the next session", async () => {
   const attached = createAttached();
   let starts = 0;
   const execute = (command: string): Promise<unknown> => {
@@ -150,7 +150,7 @@ test("mirrors that a busy disk kept from starting are started anew for the next 
   await attached.letGo();
 });
 
-test("a takeover waits for a disk that did not take all that was acknowledged, and gets what it lacked", async () => {
+test("a takeover waits for a disk that missed acknowledged writes, and repeats them", async () => {
   const attached = createAttached();
   const disk = await attachStandby(attached);
   const writev = disk.file.writev.bind(disk.file);

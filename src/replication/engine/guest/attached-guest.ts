@@ -1,6 +1,6 @@
 /**
- * The QEMU that this engine is attached to, if any, and its disks: those of a guest that runs, with a mirror each, or those that a
- * standby writes into. It neither decides when QEMU is started nor what runs in it.
+ * The QEMU that this engine is attached to, if any, and its disks: mirrored disks on a primary, or the disks that a
+ * standby writes to. It does not decide when QEMU starts or what runs in it.
  */
 import { type EngineConfig, type FoundGuest } from "../../core/assignment.ts";
 import { type CpuLayout, type Holding, type MachineLayout } from "../../core/messages.ts";
@@ -27,11 +27,11 @@ export type AttachedGuestOptions = {
   readonly problems: Problems;
   readonly onDeath: (why: string) => void;
   readonly onEvent: (event: GuestEvent) => void;
-  /** The guest runs on these disks from now on. */
+  /** Called when the primary's disks have been opened. */
   readonly onRuns: () => void;
-  /** Writes go by unseen; the mirrors are being started anew. */
+  /** Called when writes are no longer mirrored. The mirrors are then restarted. */
   readonly onMirrorLost: () => void;
-  /** How long a write may wait for an engine that dies. */
+  /** The time for which a write blocks if the engine dies. */
   readonly leaseMs: () => number;
 };
 
@@ -73,22 +73,22 @@ export class AttachedGuest {
     return this.#standbyDisks;
   }
 
-  /** Pages that the standby lacks since the last session. */
+  /** Pages that have changed since the last session. */
   get lacking(): PageSet | undefined {
     return this.#lacking;
   }
 
-  /** Resolves when all that a takeover left to be written is on the disks, or QEMU is let go. */
+  /** Resolves when the writes left over from a takeover are durable, or the disks are closed. */
   get durable(): Promise<void> {
     return this.#durable;
   }
 
-  /** Whether there is a QEMU that a guest can be brought to life in. */
+  /** True if QEMU is waiting for incoming state. */
   get isWaiting(): boolean {
     return this.#guest?.isWaiting === true;
   }
 
-  /** A QEMU is as good as new if it has waited ever since its start, and its disks are still the same files. */
+  /** A QEMU is reusable if it has waited ever since its start, and its disks are still the same files. */
   get isAsNew(): boolean {
     const guest = this.#guest;
     return (
@@ -97,7 +97,9 @@ export class AttachedGuest {
     );
   }
 
-  /** Tells the next engine what a QEMU that waits and its disks hold. Rejects when a disk has not taken all of it. */
+  /**
+   * Saves, for the next engine, which checkpoint a waiting QEMU and its disks hold. Rejects if a disk is missing writes.
+   */
   async keepHolding(holding: Holding): Promise<void> {
     const guest = this.#guest;
     if (guest?.isWaiting === true) {
@@ -107,8 +109,8 @@ export class AttachedGuest {
   }
 
   /**
-   * Returns what the previous engine left in a waiting QEMU; null if that is unknown. The note can be taken only once.
-   * Rejects if it cannot be removed, because the next engine would then believe it.
+   * Returns the checkpoint that the previous engine left in a waiting QEMU, or null if unknown, and removes its file.
+   * Rejects if the file cannot be removed, because the next engine would trust it.
    */
   async takeHolding(): Promise<Holding | null> {
     const { config, log } = this.#options;
@@ -118,7 +120,7 @@ export class AttachedGuest {
       await Promise.all((holding === null ? [] : this.#standbyDisks).map(({ file }) => file.datasync()));
       return holding;
     } catch (error) {
-      log.warn({ error }, "the disks may lack what was written last: everything is copied anew");
+      log.warn({ error }, "the disks may be missing the last writes: everything is copied again");
       return null;
     }
   }
@@ -126,7 +128,7 @@ export class AttachedGuest {
   async attach(found: FoundGuest): Promise<FoundGuestState> {
     const { config, log, problems, onDeath, onEvent } = this.#options;
     const onMakingRaw = (id: string, percent: number): void => {
-      problems.set("guest", `disk ${id} is being made raw, ${percent}%`);
+      problems.set("guest", `disk ${id} is being converted to raw, ${percent}%`);
     };
     const guest = await Guest.attach(found, config, { onDeath, onEvent, onMakingRaw }, log);
     problems.delete("guest");
@@ -168,9 +170,9 @@ export class AttachedGuest {
   }
 
   /**
-   * Syncs the disks after a takeover, because writes that the guest was told are done may be only in the kernel's
-   * cache. Rejects if that fails; then the guest has to stand still, and a call with `isRetry` repeats the writes that
-   * the disks may lack.
+   * Syncs the disks after a takeover, because writes that were acknowledged to the guest may be only in the page cache.
+   * Rejects if that fails; the guest must then be paused, and a call with `isRetry` repeats the writes that may be
+   * lost.
    */
   async makeDurable({ isRetry }: { readonly isRetry: boolean }): Promise<void> {
     const disks = this.#standbyDisks;
@@ -202,7 +204,7 @@ export class AttachedGuest {
     }
   }
 
-  /** A disk may have been too busy to be mirrored in time, so the mirrors are started anew for the next caller. */
+  /** A disk may have been too busy to be mirrored in time, so the mirrors are restarted for the next caller. */
   #whenNotMirrored(awaited: Promise<void> | undefined, error: unknown): void {
     const guest = this.#guest;
     const primaryDisks = this.#primaryDisks;
@@ -226,7 +228,7 @@ export class AttachedGuest {
     } catch (error) {
       // The next engine would leave this QEMU alone, as one that may run the VM, and the VM would stay down.
       if (await this.#isQemuHung()) {
-        this.#options.onDeath("it hangs in a takeover");
+        this.#options.onDeath("it hangs in a failover");
       }
       throw error;
     }
@@ -246,11 +248,11 @@ export class AttachedGuest {
     return status !== undefined;
   }
 
-  /** Lets the guest know of disks that have another size than its devices saw when QEMU was started. */
+  /** Notifies the guest of disks whose size has changed since QEMU started. */
   tellSizes(): void {
     if (this.#guest !== undefined) {
       tellSizes(this.#guest.qmp, listResized(this.#guest, this.#standbyDisks)).catch((error: unknown) => {
-        this.#options.log.warn({ error }, "a disk's device was not told its size");
+        this.#options.log.warn({ error }, "cannot notify a disk's device of its new size");
       });
     }
   }
@@ -287,7 +289,7 @@ export class AttachedGuest {
     return this.#guest === undefined ? null : this.#withCpu(this.#guest.layout(sizes));
   }
 
-  /** Frames name a disk by its place in the primary's list, and this side's list may have another order. */
+  /** Frames name a disk by its index in the primary's list, and this side's list may have another order. */
   listInPeersOrder(peerDisks: MachineLayout["disks"]): StandbyDisk[] {
     const places = this.#guest?.disks ?? [];
     return peerDisks.flatMap(({ id, bytes }) => {
@@ -300,7 +302,7 @@ export class AttachedGuest {
     });
   }
 
-  /** Ends the mirrors and a checkpoint under way, and gives memory and monitor back; the guest goes on as if none of it had been. */
+  /** Stops the mirrors and any checkpoint in progress, and releases the memory and the monitor. The guest keeps running. */
   async letBe(): Promise<void> {
     const guest = this.#guest;
     const disks = this.#primaryDisks;
@@ -309,7 +311,7 @@ export class AttachedGuest {
       await disks?.stopMirrors();
       await guest?.close();
     })().catch((error: unknown) => {
-      this.#options.log.warn({ error }, "QEMU keeps something of this engine");
+      this.#options.log.warn({ error }, "cannot fully detach from QEMU");
     });
     await Promise.race([tidied, new Promise((resolve) => setTimeout(resolve, LET_BE_MS))]);
   }
@@ -324,7 +326,7 @@ export class AttachedGuest {
     this.#tellDurable();
   }
 
-  /** Notes that the engine ends, so that lost mirrors are no longer restarted. */
+  /** Marks the engine as stopping, so that lost mirrors are no longer restarted. */
   end(): void {
     this.#isOver = true;
   }
@@ -361,8 +363,8 @@ export class AttachedGuest {
 const SECTOR_BYTES = 512;
 
 /**
- * Whether QEMU still has this very file open, with its present size. Only a new QEMU sees that a file was enlarged; an
- * elastic disk is exempt, because the guest is told its size after a takeover.
+ * Checks that QEMU still has the same file open, with its current size. Only a new QEMU sees that a file was enlarged;
+ * a resizable disk is exempt, because the guest is notified of its size after a takeover.
  */
 function isAsStarted({ found, machine }: Guest, { file, bytes }: StandbyDisk, place: PlacedDisk | undefined): boolean {
   const inQemu = machine.disks.find(({ device, node }) => place?.device === device || place?.device === node);

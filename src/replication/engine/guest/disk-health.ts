@@ -1,6 +1,6 @@
 /**
- * What is known of the health of this side's disks: which have failed (disk-faults.ts), whether the guest stands still on one
- * (disk-stop.ts), and which answer slowly (disk-watch.ts).
+ * Disk health of this side: failed disks (disk-faults.ts), a guest that is paused by one (disk-stop.ts), and slow disks
+ * (disk-watch.ts).
  */
 import { type GuestEvent } from "../../../platform/qemu/guest-events.ts";
 import { readRequestTotals, type RequestTotals } from "../../../platform/qemu/request-totals.ts";
@@ -17,13 +17,13 @@ export type DiskHealthOptions = {
   readonly runDirectory: string;
   readonly log: Log;
   readonly teller: FaultReporter;
-  /** Whether nothing but its disk keeps this side's guest from running. */
+  /** True if nothing but its disk keeps this side's guest from running. */
   readonly mayRun: () => boolean;
-  /** Gives the disks what a takeover left to be written, the guest standing still; rejects while they refuse. */
+  /** Applies the writes left over from a takeover while the guest is paused; rejects while the disks fail. */
   readonly complete: () => Promise<void>;
-  /** Called when a disk has failed, or when all faults are healed. */
+  /** Called when a disk has failed, or when all faults are repaired. */
   readonly onChanged: () => void;
-  /** The guest goes on after it stood still. */
+  /** Called when the guest runs again after a disk error. */
   readonly onGoesOn: () => void;
 };
 
@@ -31,8 +31,8 @@ export type DiskHealthOptions = {
 export type GuestRequests = RequestTotals & { readonly id: string };
 
 const INCOMPLETE =
-  "the guest does not run, for its disks here lack writes that it was told are done: kubectl twinrun failover " +
-  "--force-owner lets a person decide which node's disks it goes on from";
+  "the VM cannot run because its disks on this node are missing acknowledged writes: kubectl twinrun failover " +
+  "--force-owner lets you choose the node whose disks it continues from";
 
 /** A disk as QEMU names it. */
 type QemuDisk = Parameters<Guest["findDisk"]>[0];
@@ -54,32 +54,32 @@ export class DiskHealth {
     this.#stop = new DiskStop({ faults: this.#faults, log, mayRun, complete, onEnded: onGoesOn });
   }
 
-  /** Disks that have failed and were not healed since. */
+  /** Disks that have failed and were not repaired since. */
   listFailed(): readonly DiskFault[] {
     return this.#faults.list();
   }
 
-  /** Describes, for people, each disk that is slow now. */
+  /** Returns a user-facing message for each slow disk. */
   listSlow(): readonly string[] {
     return this.#watch.listSlow();
   }
 
-  /** How much longer the disks are to be left alone. */
+  /** The remaining backoff before the disks are retried. */
   get restMs(): number {
     return this.#faults.restMs;
   }
 
-  /** Whether the guest stands still on a disk that has failed. */
+  /** True while the guest is paused by a failed disk. */
   get isStopped(): boolean {
     return this.#stop.isStopped;
   }
 
-  /** Why no guest may run on these disks, with the remedy; undefined when one may. */
+  /** The reason why no guest may run on these disks, with the fix; otherwise undefined. */
   get obstacle(): string | undefined {
     return this.#faults.isIncomplete ? INCOMPLETE : undefined;
   }
 
-  /** A person has decided that the guest may run from these disks, whatever writes they lack. */
+  /** Manual override: the guest may run from these disks even if they are missing writes. */
   takeAsTheyAre(): void {
     this.#areTakenAsTheyAre = true;
     this.heal();
@@ -93,7 +93,7 @@ export class DiskHealth {
     this.#options.onChanged();
   }
 
-  /** Records each failed standby disk as incomplete, because it did not take all of its writes. */
+  /** Records each failed standby disk as incomplete, because it has missed writes. */
   noteStandbyDisks(disks: readonly StandbyDisk[]): void {
     for (const { id, failure } of this.#areTakenAsTheyAre ? [] : disks) {
       if (failure !== undefined) {
@@ -103,28 +103,28 @@ export class DiskHealth {
     }
   }
 
-  /** Records a disk failure that QEMU has reported, and returns the message for people. */
+  /** Records a disk failure that QEMU has reported, and returns the user-facing message. */
   noteFailed(event: Extract<GuestEvent, { tag: "diskFailed" }>, guest: Guest | undefined): string {
     const { id, path } = guest?.findDisk(event) ?? { id: event.device, path: event.device };
-    const what = event.noSpace ? "is full: enlarge the volume or free some" : "is to be mended or replaced";
+    const what = event.noSpace ? "is full: enlarge the volume or free some space" : "must be repaired or replaced";
     const message = sayDiskFault(id, `${event.operation} failed: ${event.reason}; ${path} ${what}`);
     this.note(id, { message, isFull: event.noSpace });
     return message;
   }
 
-  /** Records the disk on which QEMU hangs as failed, and returns the message for people; undefined if none is found. */
+  /** Records the disk on which QEMU hangs as failed, and returns the user-facing message; undefined if none is found. */
   noteStuck(guest: Guest | undefined): string | undefined {
     const awaited = guest === undefined ? [] : listAwaitedFiles(guest.found.pid);
     const disk = guest?.disks.find(({ path }) => awaited.some((file) => hasSameEnd(path, file)));
     if (disk === undefined) {
       return undefined;
     }
-    const message = sayDiskFault(disk.id, `a request is not answered; ${disk.path} is to be mended or replaced`);
+    const message = sayDiskFault(disk.id, `a request does not complete; ${disk.path} must be repaired or replaced`);
     this.note(disk.id, { message, isFull: false });
     return message;
   }
 
-  /** Notes that every disk works again. */
+  /** Records that every disk works again. */
   heal(): void {
     this.#faults.heal();
     this.#options.onChanged();
@@ -142,12 +142,12 @@ export class DiskHealth {
     this.#stop.begin({ qmp: guest.qmp, pause: guest.pause, readAnswered }, disk && nameDisk(guest, disk));
   }
 
-  /** Ends the retries, because the guest is gone or goes on elsewhere. */
+  /** Ends the retries, because the guest is gone or continues elsewhere. */
   endStop(): void {
     this.#stop.end();
   }
 
-  /** Forgets the disks' usual pace, because a standby's writes are of another kind than a guest's. */
+  /** Resets the latency baselines, because a standby's write pattern differs from a guest's. */
   forgetPace(): void {
     this.#watch.forget();
   }

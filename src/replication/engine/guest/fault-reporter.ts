@@ -1,14 +1,13 @@
-/** Tells the agent of faults for its records, and limits how often the same fault is repeated. */
+/** Fault reporter: sends faults to the agent, and rate-limits repetitions. */
 import { type EngineMessage } from "../../core/assignment.ts";
 import { type Fault, type Repair } from "../../core/faults.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 
-/** The same fault is told once in this time, however often it is met. */
+/** Minimum interval between reports of the same fault. */
 const TELL_AGAIN_MS = 1_000;
 
 export class FaultReporter {
   readonly #sendToAgent: (message: EngineMessage) => void;
-  /** When each fault was told last. */
   readonly #toldAtMs = new Map<string, number>();
 
   constructor(sendToAgent: (message: EngineMessage) => void) {

@@ -2,7 +2,7 @@
 import { type Performers } from "../../core/side-state.ts";
 import { type OutputMode } from "../../core/assignment.ts";
 
-/** What is needed of an OutputGate (platform/memory/output-gate.ts). */
+/** The required subset of OutputGate (platform/memory/output-gate.ts). */
 export type Gate = {
   readonly mode: OutputMode;
   setMode(mode: OutputMode): void;
@@ -14,7 +14,7 @@ export type Gate = {
 export class GuestOutput {
   readonly #gate: () => Gate | undefined;
   readonly #leaseMs: () => number;
-  /** A time after which the peer was certainly there. */
+  /** The peer is known to have been alive after this time. */
   #heardSinceMs = -Infinity;
 
   /** `gate` returns the current guest's gate, and `leaseMs` the length of an output lease under the current timing. */

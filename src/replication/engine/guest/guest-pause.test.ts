@@ -1,4 +1,4 @@
-/** Against a fake monitor; with a real QEMU, its shim and two monitors in test/contract/guest-pause.test.ts. */
+/** Tests with a fake monitor. test/contract/guest-pause.test.ts uses a real QEMU, its shim and two monitors. */
 import { beforeEach, expect, test } from "@jest/globals";
 import { type GuestEvent, watchGuest } from "../../../platform/qemu/guest-events.ts";
 import { type QmpClient, type QmpEvent, type QmpOutcome } from "../../../platform/qemu/qmp-client.ts";
@@ -6,7 +6,7 @@ import { type QmpRequest, type RunState } from "../../../platform/qemu/qmp-comma
 import { silentLog } from "../../../platform/telemetry/log.ts";
 import { GuestPause, type PauseMark } from "./guest-pause.ts";
 
-/** As much of QEMU as stops and goes on; every monitor hears of it before anybody is answered. */
+/** Fakes QEMU's stop and cont. Events reach every monitor before the command's response. */
 class FakeMonitor {
   status: RunState = "running";
   readonly told: string[] = [];
@@ -17,7 +17,7 @@ class FakeMonitor {
     return () => this.#listeners.delete(listener);
   };
 
-  /** Whoever says it. */
+  /** A command from any client. */
   run(command: string): void {
     if (command === "stop" && this.status === "running") {
       this.status = "paused";
@@ -63,7 +63,7 @@ beforeEach(() => {
   };
 });
 
-/** What an engine that has just attached makes of it. */
+/** Creates the pause state of an engine that has just attached. */
 function attach(): GuestPause {
   const qmp = monitor as unknown as QmpClient;
   const pause = new GuestPause(qmp, monitor.status, { mark, log: silentLog });
@@ -75,7 +75,7 @@ function attach(): GuestPause {
 
 const settle = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 5));
 
-test("[resumed-guest-stopped] whoever lets it go on while it has to stand still, it is stopped again", async () => {
+test("[resumed-guest-stopped] a guest that is resumed while it must stay paused is stopped again", async () => {
   const pause = attach();
   await pause.begin();
   expect([monitor.status, mark.mayRun]).toEqual(["paused", false]);
@@ -87,7 +87,7 @@ test("[resumed-guest-stopped] whoever lets it go on while it has to stand still,
   expect([monitor.status, mark.mayRun]).toEqual(["running", true]);
 });
 
-test("a guest that slept, and is woken while it has to stand still, is stopped", async () => {
+test("a guest that slept, and is woken while it must stay paused, is stopped", async () => {
   monitor.status = "suspended";
   const pause = attach();
   expect(pause.guestState).toBe("Asleep");
@@ -99,7 +99,7 @@ test("a guest that slept, and is woken while it has to stand still, is stopped",
   expect(pause.guestState).toBeUndefined();
 });
 
-test("what a person paused is his to let go on, whatever engines do meanwhile", async () => {
+test("a guest that a user paused stays paused, whatever engines do meanwhile", async () => {
   const pause = attach();
   monitor.run("stop");
   await settle();
@@ -117,7 +117,7 @@ test("what a person paused is his to let go on, whatever engines do meanwhile", 
 test.each([
   ["stopped it and died", false],
   ["is of an older release, or there was none", undefined],
-])("a guest that stands still is let go on where the engine before %s", async (_, mayRun) => {
+])("a paused guest is resumed if the previous engine %s", async (_, mayRun) => {
   monitor.status = "paused";
   mark.mayRun = mayRun;
   await attach().end();
@@ -125,7 +125,7 @@ test.each([
 });
 
 test.each(["inmigrate", "prelaunch"] as const)(
-  "a guest is started where the engine before loaded its state (%s), and died",
+  "a guest is started if the previous engine loaded its state (%s), and died",
   async (waiting) => {
     monitor.status = waiting;
     attach();
@@ -138,7 +138,7 @@ test.each(["inmigrate", "prelaunch"] as const)(
   },
 );
 
-test("one that QEMU stopped because its disk failed is no person's pause", async () => {
+test("a stop because of a disk error does not count as a user's pause", async () => {
   const pause = attach();
   monitor.status = "io-error";
   monitor.tell("STOP");
@@ -148,7 +148,7 @@ test("one that QEMU stopped because its disk failed is no person's pause", async
   expect(monitor.status).toBe("running");
 });
 
-test("a guest that the engine before left stopped in the middle of a stop of its own is let go on", async () => {
+test("a guest is resumed if the previous engine died during one of its own stops", async () => {
   monitor.status = "paused";
   const left = { ...mark, mayRun: true, wasStopping: true };
   await new GuestPause(monitor as unknown as QmpClient, "paused", { mark: left, log: silentLog }).end();

@@ -1,16 +1,16 @@
 /**
- * Whether the guest may run, as far as its engine is concerned: not while it waits for the quorum in HighAvailability, from the last
- * epoch of a hand-over on, nor on disks that lack what a takeover gave them.
+ * Engine-enforced pause of the guest. It applies while the engine waits for the quorum in HighAvailability, from the
+ * last epoch of a switchover on, and while the disks are missing writes from a takeover.
  *
- * The guest stands still then even if something else resumes it, and that happens: KubeVirt resumes each guest that it
- * finds paused, once a person has un-paused that guest. The shim refuses libvirt's `cont` in QEMU's place. A `cont`
- * that comes another way, or to a QEMU with an older shim, is answered by a stop as soon as QEMU reports it; what the
- * guest sends in between is held.
+ * The guest stays paused even if something else resumes it, which does happen: once a user has unpaused a guest,
+ * KubeVirt resumes it whenever it finds it paused. The shim refuses libvirt's `cont` on QEMU's behalf. A `cont` from
+ * elsewhere, or to a QEMU with an older shim, is followed by a stop as soon as QEMU reports it; output in between is
+ * buffered.
  *
- * A guest that somebody else has paused stays paused when the engine lets it go on. A mark in the shim's memory, which
- * outlives the engine, says whether a pause is the engine's; a QEMU without that mark is resumed. No mark is set while
- * the guest has not run yet: QEMU is paused once a state was loaded, and if the engine ends before it starts the guest,
- * the next engine has to start it.
+ * A guest that was paused externally stays paused when the engine's pause ends. A mark in the shim's memory, which
+ * outlives the engine, records whether a pause is the engine's; a QEMU without the mark is resumed. No mark is set
+ * before the guest has run: QEMU is paused after loading a state, and if the engine exits before it starts the guest,
+ * the next engine must start it.
  */
 import { type GuestState, hasRunGuest } from "../../core/assignment.ts";
 import { type RunState } from "../../../platform/qemu/qmp-commands.ts";
@@ -24,7 +24,7 @@ export interface PauseMark {
   /** Whether the engine lets the guest run; undefined until an engine has set it. */
   readonly mayRun: boolean | undefined;
   setMayRun(may: boolean): void;
-  /** Whether the engine before died in a stop of its own; QEMU then drops the `cont` that was queued behind it. */
+  /** True if the previous engine died in a stop of its own; QEMU then drops the `cont` that was queued behind it. */
   readonly wasStopping?: boolean;
 }
 
@@ -49,17 +49,17 @@ export class GuestPause {
     }
   }
 
-  /** Somebody else than the engine has paused the guest, and has to let it go on. */
+  /** True if the guest was paused externally, and must be resumed externally. */
   get isPausedByOthers(): boolean {
     return this.#isPausedByOthers;
   }
 
-  /** Why the guest stands still although the engine lets it run; undefined while it does not. */
+  /** The reason why the guest is not running although the engine allows it, if any. */
   get guestState(): GuestState | undefined {
     return this.#isPausedByOthers ? "Paused" : this.#isAsleep ? "Asleep" : undefined;
   }
 
-  /** Resolves when the guest stands still. It is kept stopped until {@link end}. */
+  /** Resolves when the guest is paused. It is kept stopped until {@link end}. */
   async begin(): Promise<void> {
     const before = this.#isOn ? undefined : this.#qmp.execute("query-status", {}, { timeoutMs: 0 });
     before?.catch(() => undefined); // It is awaited only after the stop, which waits for as long as a disk stalls.
@@ -76,7 +76,7 @@ export class GuestPause {
     this.#isOn = false;
     this.#mark?.setMayRun(true);
     if (this.#isPausedByOthers) {
-      this.#log.info({}, "the guest stays paused, for it was somebody else who paused it");
+      this.#log.info({}, "the VM stays paused because it was paused externally");
     } else {
       await this.#qmp.execute("cont", {});
     }
@@ -92,13 +92,13 @@ export class GuestPause {
       this.#noteRunning();
       this.#isPausedByOthers = false;
       if (this.#isOn) {
-        this.#log.warn({}, "somebody let the guest go on, which has to stand still: it is stopped again");
+        this.#log.warn({}, "the VM was resumed externally while it must stay paused; stopping it again");
         await this.#stop();
       }
     }
   }
 
-  /** Sets the mark once the guest has run, so that a later engine knows a pause by somebody else as such. */
+  /** Sets the mark once the guest has run, so that a later engine can recognize an external pause. */
   #noteRunning(): void {
     if (this.#mark?.mayRun === undefined) {
       this.#mark?.setMayRun(true);
@@ -111,7 +111,7 @@ export class GuestPause {
       if (outcome?.tag === "failed") {
         throw outcome.failure;
       }
-      // The end of a mirror stops the guest as well, and may have let it go on just now.
+      // The end of a mirror stops the guest as well, and may have resumed it just now.
       await waitForOwnStops(this.#qmp);
       ({ running } = await this.#qmp.execute("query-status", {}));
     }

@@ -12,7 +12,7 @@ test.each([
   ["shutdown", 301, "guestDied"],
   ["poweroff", 301, "guestShutDown"],
   ["reset", 0, "guestDied"],
-])("after a watchdog's %s, a QEMU that is lost %i s later is told as %s", (action, seconds, tag) => {
+])("after a watchdog's %s, a QEMU that is lost %i s later is reported as %s", (action, seconds, tag) => {
   const posted: SideEvent[] = [];
   const guest = { pause: { take: async () => undefined }, process: { sendSignal: () => true } };
   const watch = new GuestWatch({

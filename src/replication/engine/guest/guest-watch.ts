@@ -1,7 +1,6 @@
 /**
- * Watches what happens to the guest that runs here: its QEMU dies, it crashes, it shuts down or somebody presses its
- * power button, one of its disks fails, its devices change. Decides whether the cause lies in the guest, which then
- * ends, or in this side, so that the guest goes on at the other side.
+ * Guest event handler: reacts to QEMU exits, crashes, shutdowns, power button presses, disk errors and device changes.
+ * If the cause is in the guest, the guest ends; if it is in this side, the guest fails over.
  */
 import { type SideEvent, type Side } from "../../core/side-state.ts";
 import { type GuestEvent } from "../../../platform/qemu/guest-events.ts";
@@ -21,10 +20,10 @@ export type GuestWatchOptions = {
   readonly disks: DiskHealth;
   readonly guest: () => Guest | undefined;
   readonly side: () => Side;
-  /** Whether the engine has ended, so that events are ignored. */
+  /** True once the engine has ended, so that events are ignored. */
   readonly isOver: () => boolean;
   readonly post: (event: SideEvent) => void;
-  /** Ends this engine, because only another one can go on with the guest. */
+  /** Stops this engine so that a new one attaches to the guest. */
   readonly leaveToNext: (message: string) => void;
   readonly onTrouble: () => void;
 };
@@ -41,7 +40,7 @@ export class GuestWatch {
    * The guest that was asked to end or is known to be ending, so that the end of its QEMU is not reported as a fault.
    */
   #ending: Guest | undefined;
-  /** Until when the end of QEMU counts as the end of a crash that a panic device or a watchdog has reported. */
+  /** Until this time, an exit of QEMU is attributed to a crash that a panic device or a watchdog reported. */
   #crashedUntilMs = -Infinity;
   /** When the power button was pressed in HighAvailability, where the guest then shuts down and boots at the other side. */
   #buttonPressedAtMs = -Infinity;
@@ -65,7 +64,7 @@ export class GuestWatch {
     return this.#options.isOver();
   }
 
-  /** Another QEMU is watched from now on. */
+  /** Resets the state for a new QEMU. */
   begin(): void {
     this.#crashedUntilMs = -Infinity;
     this.#buttonPressedAtMs = -Infinity;
@@ -76,7 +75,7 @@ export class GuestWatch {
     this.#ending = this.#guest;
   }
 
-  /** Handles a QEMU that has ended or no longer answers. */
+  /** Handles a QEMU that has exited or no longer responds. */
   noteQemuLost(why: string): void {
     if (this.#hasCrashed && !this.#isOver) {
       this.#log.warn({ why }, "the guest has crashed, and its QEMU is gone");
@@ -102,14 +101,14 @@ export class GuestWatch {
     }
   }
 
-  /** Kills this QEMU. The guest goes on at the other side if that is possible, and is started anew otherwise. */
+  /** Kills this QEMU. The guest fails over if possible, and is restarted otherwise. */
   giveUp(why: string): void {
     const guest = this.#guest;
     if (guest === undefined || this.#isOver) {
       return;
     }
     this.#ending = guest;
-    this.#log.warn({ why }, "the guest's QEMU is gone");
+    this.#log.warn({ why }, "the VM's QEMU is gone");
     guest.process.sendSignal("SIGKILL");
     this.#options.post({ tag: "guestDied" });
   }
@@ -125,7 +124,7 @@ export class GuestWatch {
     }
   }
 
-  /** Stops the guest until its disks have taken the writes that it was told are done. */
+  /** Pauses the guest until its disks have all writes that were acknowledged to it. */
   async stopForDisks(disks: readonly StandbyDisk[], why: string): Promise<void> {
     const guest = this.#guest;
     const stopped = this.pause("begin");
@@ -139,13 +138,13 @@ export class GuestWatch {
   }
 
   #sayStopped(why: string): void {
-    this.#options.problems.set("guest", `the guest stands still and goes on by itself once its disk works: ${why}`);
+    this.#options.problems.set("guest", `the VM is paused and resumes automatically once its disk works: ${why}`);
   }
 
   /** Handles an event that QEMU reports about the guest. */
   take(event: GuestEvent): void {
     this.#guest?.pause.take(event).catch((error: unknown) => {
-      this.#log.warn({ error, event: event.tag }, "nobody knows whether the guest stands still");
+      this.#log.warn({ error, event: event.tag }, "cannot determine whether the VM is paused");
     });
     switch (event.tag) {
       case "devicesChanged":
@@ -160,7 +159,7 @@ export class GuestWatch {
       case "reset":
         this.#crashedUntilMs = -Infinity;
         this.#buttonPressedAtMs = -Infinity;
-        this.#log.info(event, "the guest starts anew");
+        this.#log.info(event, "the VM was reset");
         return;
       case "shutDown":
         this.#whenShutDown(event);
@@ -172,7 +171,7 @@ export class GuestWatch {
         this.#whenDiskFailed(event);
         return;
       default:
-        this.#log.info(event, "the guest reports");
+        this.#log.info(event, "VM event");
     }
   }
 
@@ -180,25 +179,25 @@ export class GuestWatch {
     this.#ending = this.#guest;
     const isProtected = stateName(this.#side) === "protected";
     if (isProtected && byGuest && this.isShuttingDown) {
-      this.giveUp("it has shut down as its power button asked, and boots at the other side");
+      this.giveUp("it has shut down after a power button press, and boots on the other replica");
     } else if (byGuest || this.#hasCrashed) {
       this.#options.post({ tag: "guestShutDown" });
     } else if (isProtected) {
-      // Somebody ends QEMU in order. Its mirrors would end first, and look like a standby that is lost: the quorum would
-      // let this side run alone a moment before it is gone, and nobody could go on.
-      this.giveUp(`it was told to end: ${reason}`);
+      // QEMU is being terminated gracefully. Its mirrors would end first, which looks like a lost standby: the quorum
+      // would let this side run alone just before it exits, and no side could continue.
+      this.giveUp(`it was terminated: ${reason}`);
     }
   }
 
   /**
-   * Whether the power button was pressed in HighAvailability, so the guest shuts down here and boots at the other side.
+   * True if the power button was pressed in HighAvailability, so the guest shuts down here and boots at the other side.
    */
   get isShuttingDown(): boolean {
     return monotonicMs() - this.#buttonPressedAtMs < SHUT_DOWN_MS_MAX;
   }
 
   /**
-   * A crashed guest is not taken over: it would be in the same state at the other side, and change sides for ever.
+   * A crashed guest is not taken over: it would be in the same state at the other side, and fail over endlessly.
    * QEMU's configuration decides what follows (`-action panic=`, libvirt's on_crash, a watchdog's action). If QEMU
    * ends, the guest has ended as if it had switched itself off; if it is left stopped, it stays so; a reset is treated
    * like any other.
@@ -213,8 +212,8 @@ export class GuestWatch {
   }
 
   /**
-   * A guest that was stopped has not seen the error. Where a standby is in sync, whose disk works, it goes on there from the last
-   * epoch; in a hand-over it does so anyway. Else it stands still until the disk works.
+   * A guest that QEMU stopped has not seen the error. With a standby in sync, it fails over and continues from the last
+   * epoch, as it does anyway during a switchover. Otherwise it stays paused until the disk works.
    */
   #whenDiskFailed(event: Extract<GuestEvent, { tag: "diskFailed" }>): void {
     const guest = this.#guest;
@@ -232,13 +231,13 @@ export class GuestWatch {
   }
 
   /**
-   * KubeVirt presses the power button when a pod is to end: its node shuts down in order, or somebody deletes the
-   * instance. The guest must outlive that side, so the standby goes on from an epoch before the button was pressed.
+   * KubeVirt presses the power button when a pod is to end: its node shuts down gracefully, or a user deletes the
+   * VMI. The guest must outlive that side, so the standby continues from an epoch before the button was pressed.
    * Clients do not see the guest begin to shut down here, because its output is held.
    *
    * KubeVirt would first ask the agent in the guest, if there is one; the shim refuses that (Guest.setButtonOnly).
    *
-   * In HighAvailability the other side has no memory to go on from: the guest shuts down here, so that nothing it has not written yet
+   * In HighAvailability the other side has no memory to resume from: the guest shuts down here, so that no cached write
    * is lost, and boots there.
    *
    * No shipped epoch contains the press: QEMU reports it before it answers the next checkpoint, which is then not
@@ -251,11 +250,11 @@ export class GuestWatch {
     const { state } = this.#side;
     if (state.tag === "protected" && state.mode === "HighAvailability") {
       this.#buttonPressedAtMs = monotonicMs();
-      this.#log.info({}, "the guest's power button is pressed: it shuts down, and boots at the other side");
+      this.#log.info({}, "the VM's power button was pressed: it shuts down, and boots on the other replica");
     } else if (mayGoOnElsewhere(this.#side)) {
-      this.giveUp("somebody asked it to shut down, by its power button");
+      this.giveUp("its power button was pressed");
     } else {
-      this.#log.warn({}, "the guest's power button is pressed, and no standby could go on: it shuts down");
+      this.#log.warn({}, "the VM's power button was pressed, and no standby can take over: it shuts down");
     }
   }
 
@@ -269,14 +268,14 @@ export class GuestWatch {
   }
 
   /**
-   * Somebody has plugged or unplugged a device, bypassing every check that refuses it. The other side cannot load the
-   * state of such a machine, so the guest goes on there from the last epoch with the old devices. Without a standby the
+   * A device was plugged or unplugged, bypassing every check that refuses it. The other side cannot load the
+   * state of such a machine, so the guest continues there from the last epoch with the old devices. Without a standby the
    * next engine accepts the changed machine, and refuses a standby until it has the same devices.
    *
    * In HighAvailability no state is loaded: the other side boots, without that device.
    */
   #whenDevicesChanged(change: string): void {
-    const message = `${change} while the guest runs; its other side has other devices`;
+    const message = `${change} while the VM runs; its other replica has different devices`;
     const { state } = this.#side;
     if (this.#toldChange !== message) {
       this.#toldChange = message;
@@ -294,7 +293,7 @@ export class GuestWatch {
   }
 
   /**
-   * Looks for changes of devices that checkpoints do not show: in a guest without checkpoints, or of a device without
+   * Checks for device changes that checkpoints do not show: in a guest without checkpoints, or of a device without
    * state.
    */
   async lookAtDevices(): Promise<void> {
@@ -305,7 +304,7 @@ export class GuestWatch {
     try {
       await this.keepsDevices(guest);
     } catch (error) {
-      this.#log.debug({ error }, "QEMU does not tell which devices it has");
+      this.#log.debug({ error }, "cannot query QEMU's devices");
     }
   }
 }

@@ -1,5 +1,5 @@
 /**
- * One QEMU as its engine holds it: monitor, memory, output gate, process. Opened when the agent has found or started it.
+ * An engine's handle to one QEMU: monitor, memory, output gate and process. Opened once the agent has found or started it.
  */
 import { closeSync, openSync, readSync } from "node:fs";
 import { assert, present } from "../../../lib/assert.ts";
@@ -50,27 +50,26 @@ type QemuListener = {
   readonly onMakingRaw: RawProgress;
 };
 
-/** QEMU's main loop carries every stop, save and packet: it goes before the work of the virtual CPUs. */
+/** QEMU's main loop performs every stop, save and packet transfer, so it has priority over the virtual CPUs. */
 const MAIN_LOOP_NICE = -10;
 
 const CLOCK_PROBLEMS = {
   kept: undefined,
   unknown:
-    "the guest's clock loses the time of every checkpoint, for QEMU was started with the shim of an older release: restart the guest",
+    "the guest's clock loses time at every checkpoint because QEMU runs with the shim of an older release: restart the VM",
   loses:
-    "the guest's clock loses the time of every checkpoint, for this build of QEMU does not let it be set: take one with modules",
+    "the guest's clock loses time at every checkpoint because this QEMU build cannot adjust it: use a build with modules",
 } as const;
 
-/** What a QEMU that waits goes on from. */
+/** The state from which a waiting QEMU resumes. */
 export type ReceivedState = {
   /** Undefined where the guest can only be booted from its disks. */
   readonly deviceState: Buffer | undefined;
-  /** When, on this host's clock, the guest was as `deviceState` has it. */
+  /** Capture time of `deviceState`, on this host's clock. */
   readonly stateTakenAtMs: number;
   readonly isBootOnly: boolean;
 };
 
-/** What the shim gives access to. */
 type ShimAccess = { readonly shim: Shim; readonly memory: GuestMemory };
 
 export class Guest {
@@ -78,11 +77,10 @@ export class Guest {
   readonly qmp: QmpClient;
   readonly machine: Machine;
   readonly process: GuestProcess;
-  /** Whether the guest may run. */
   readonly pause: GuestPause;
-  /** Why this guest cannot be protected, each with the remedy; empty when it can. It runs all the same. */
+  /** Reasons why this guest cannot be protected, each with the fix. The guest runs regardless. */
   readonly obstacles: readonly string[];
-  /** The disks that are copied: all of the guest's disks, unless there is an obstacle. */
+  /** The disks that are copied: all of the guest's disks, unless there is a blocker. */
   readonly disks: readonly PlacedDisk[];
   /** The socket on which the disk mirrors of this QEMU are served. */
   readonly mirrorSocket: SharedPath;
@@ -137,9 +135,9 @@ export class Guest {
     });
     const shim = findShim(found.pid);
     if (!(shim instanceof ShimFailure) && shim.gate.mode === "leased") {
-      shim.gate.setMode("held"); // Without its mirrors the guest is told of writes that the standby lacks.
+      shim.gate.setMode("held"); // Without its mirrors, writes complete that the standby does not have.
     }
-    // Before looking at the disks: under a mirror a raw disk looks like one that is none.
+    // Before the disks are inspected, because a mirrored raw disk does not appear as raw.
     if (!(shim instanceof ShimFailure)) {
       tellOwnStops(qmp, (isUnderWay) => {
         shim.setOwnStop(isUnderWay);
@@ -178,12 +176,12 @@ export class Guest {
     return guest;
   }
 
-  /** Only a guest without obstacles has a shim. */
+  /** Only a guest without blockers has a shim. */
   get shim(): Shim {
     return present(this.#parts?.shim, "the shim");
   }
 
-  /** The memory is available only if the guest has no obstacles. */
+  /** The memory is available only if the guest has no blockers. */
   get memory(): GuestMemory {
     return present(this.#parts?.memory, "the guest's memory");
   }
@@ -196,12 +194,12 @@ export class Guest {
     this.#parts?.shim.setButtonOnly(on);
   }
 
-  /** Undefined without the shim: then what the guest sends leaves at once. */
+  /** Undefined without the shim: output is then not buffered. */
   get gate(): OutputGate | undefined {
     return this.#parts?.shim.gate;
   }
 
-  /** Says why the running guest's clocks lose the time of each checkpoint, and what to do; undefined if they do not. */
+  /** Explains why the running guest's clocks lose the time of each checkpoint, and what to do; undefined if they do not. */
   get clockProblem(): string | undefined {
     const clock = this.#parts?.shim.clock;
     return clock === undefined || this.isWaiting ? undefined : CLOCK_PROBLEMS[clock];
@@ -219,12 +217,12 @@ export class Guest {
     return this.#parts?.memory.passedOver;
   }
 
-  /** Whether this QEMU still waits for a guest's state. */
+  /** True while this QEMU still waits for a guest's state. */
   get isWaiting(): boolean {
     return this.#standby !== undefined;
   }
 
-  /** A QEMU that was started to wait for the state of another. */
+  /** True if QEMU was waiting for incoming state when the engine attached. */
   get isIncoming(): boolean {
     return this.machine.runState === "inmigrate";
   }
@@ -245,12 +243,12 @@ export class Guest {
       : this.disks[index];
   }
 
-  /** Whether a virtual CPU has something to do right now; about 5 µs for each. */
+  /** Checks whether any virtual CPU is runnable; about 5 µs for each. */
   isBusy(): boolean {
     return this.#cpuFds.some((fd) => {
       try {
         const bytes = readSync(fd, this.#stat, 0, this.#stat.length, 0);
-        // "PID (name) S …": R is running or wants to.
+        // "PID (name) S …": R is running or runnable.
         return this.#stat.toString("latin1", 0, bytes).includes(") R ");
       } catch {
         return false;
@@ -278,7 +276,7 @@ export class Guest {
     this.#taps = undefined;
   }
 
-  /** Brings the guest to life in a QEMU that waits, and whose memory and disks have all that was acknowledged. Its output is held. */
+  /** Starts the guest in a waiting QEMU whose memory and disks have all acknowledged data. Its output is buffered. */
   async activate({ deviceState, stateTakenAtMs, isBootOnly }: ReceivedState): Promise<Activation> {
     const standby = present(this.#standby, "a QEMU that waits");
     assert(deviceState !== undefined || isBootOnly, "a takeover has a device state, or disks to boot from");
@@ -312,12 +310,12 @@ export class Guest {
     };
   }
 
-  /** What was plugged in or taken out since this QEMU was attached to; undefined when nothing was. */
+  /** Describes the devices plugged or unplugged since the engine attached, if any. */
   async findDeviceChange(): Promise<string | undefined> {
     return describeDeviceChange(this.machine.devices, await readDevices(this.qmp));
   }
 
-  /** Detaches from QEMU, which goes on as it is. */
+  /** Detaches from QEMU, which keeps running. */
   async close(): Promise<void> {
     if (this.#closed) {
       return;
@@ -368,7 +366,7 @@ export class Guest {
         }
       }
     } catch (error) {
-      log.debug({ error }, "QEMU's priority stays as it is");
+      log.debug({ error }, "cannot raise QEMU's priority");
     }
   }
 }
@@ -378,11 +376,11 @@ function listVhost(pid: number): readonly string[] {
   return device === undefined
     ? []
     : [
-        `QEMU has ${device} open: the kernel serves the guest, and writes its memory unseen; set vhost=off, or use another device`,
+        `QEMU has ${device} open: the kernel's writes to the VM's memory cannot be tracked; set vhost=off, or use another device`,
       ];
 }
 
-/** A QEMU without the shim is no failure: such a guest runs, only unprotected. */
+/** A QEMU without the shim is not an error: such a guest runs, only unprotected. */
 function findShim(pid: number): Shim | ShimFailure {
   try {
     return openShim(pid);

@@ -1,9 +1,9 @@
 /**
- * What a waiting QEMU and its disks hold, from one engine to the next: kept as holding.json in the guest's run directory, and valid
- * for this very process of QEMU alone.
+ * Checkpoint marker for the next engine: the session and epoch that a waiting QEMU and its disks hold. It is stored as
+ * holding.json in the guest's run directory, and is valid only for that QEMU process.
  *
- * An engine removes the file when it reads it, before it writes to QEMU. So the file is never older than what QEMU
- * holds: an engine that dies after writing leaves none.
+ * An engine removes the file when it reads it, before it writes to QEMU. So the file is never stale: an engine that
+ * dies after writing leaves none.
  */
 import { readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -22,7 +22,7 @@ export function writeHolding(runDirectory: string, { pid, startTime }: QemuProce
   replaceFileSync(path, JSON.stringify(file));
 }
 
-/** Reads and removes the note. Returns null if there is none for this QEMU process. */
+/** Reads and removes the file. Returns null if there is none for this QEMU process. */
 export function takeHolding(runDirectory: string, { pid, startTime }: QemuProcess): Holding | null {
   const file = readHolding(runDirectory);
   rmSync(pathIn(runDirectory), { force: true });

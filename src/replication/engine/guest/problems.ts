@@ -1,4 +1,4 @@
-/** What stands in the guest's way, by component, for people; a problem goes when what it was about has succeeded. */
+/** User-facing problems of a guest, by component. Each is removed when the failed operation succeeds. */
 import { type Message } from "../../core/messages.ts";
 import { encodePeerUri } from "../../../platform/net/peer-identity.ts";
 import { type TlsCredentials } from "../../../platform/net/tls.ts";
@@ -23,7 +23,7 @@ export class Problems extends Map<string, string> {
     }
   }
 
-  /** Shows on the primary why the standby cannot follow, because the standby starts over and people look here. */
+  /** Shows on the primary why the standby cannot follow, because the standby starts over and users read the primary's status. */
   noteReceived(message: Message): void {
     if (message.tag === "stale") {
       this.set("standby", message.reason);
@@ -80,5 +80,5 @@ function findCertificateProblem(
   }
   return identity.service === "node" && identity.name === node
     ? undefined
-    : `${certPath} speaks for ${encodePeerUri(identity)}: issue one for node ${node}`;
+    : `${certPath} was issued for ${encodePeerUri(identity)}: issue one for node ${node}`;
 }

@@ -1,4 +1,4 @@
-/** Questions about the state of a side: its role, its session, and what it may do. */
+/** Accessors and predicates for the state of a side: its role, its session, and what it may do. */
 import { type EngineReport } from "../../core/assignment.ts";
 import { type Side } from "../../core/side-state.ts";
 
@@ -22,23 +22,23 @@ export function sessionOf({ state }: Side): string | undefined {
   return "session" in state ? state.session : undefined;
 }
 
-/** Whether the quorum knows of a standby that could take over. */
+/** True if the quorum knows of a standby that could take over. */
 export function mayGoOnElsewhere(side: Side): boolean {
   const name = stateName(side);
   return name === "protected" || name === "handingOver";
 }
 
-/** Whether this side is about to run the guest. */
+/** True if this side is about to run the guest. */
 export function isTakingOver({ state }: Side): boolean {
   return state.tag === "asking" || state.tag === "activating" || (state.tag === "holding" && state.expectsGuest);
 }
 
-/** Whether the guest runs here with its output open, while its next standby is being made or copied. */
+/** True if the guest runs here with its output open, while its next standby is being created or synced. */
 export function isAwaitingStandby({ state }: Side): boolean {
   return state.tag === "alone" || (state.tag === "syncing" && !state.held);
 }
 
-/** Whether nothing but its disk keeps this side's guest from running. */
+/** True if nothing but its disk keeps this side's guest from running. */
 export function mayRunAlone(side: Side): boolean {
   return ["alone", "syncing", "declaring"].includes(stateName(side));
 }

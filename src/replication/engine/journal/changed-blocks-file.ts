@@ -1,10 +1,10 @@
 /**
- * Saves what the vault lacks, for the next engine if this one dies. There are two files in the guest's run directory,
- * which does not survive a reboot of the host. One has the marks, laid out as a MarksFile; the other names the disks,
- * and the points since which the marks are complete.
+ * Persistent changed-block map, for the next engine if this one dies. It has two files in the guest's run directory,
+ * which does not survive a host reboot: the bitmap, laid out as a MarksFile, and a header with the disks and the points
+ * since which the bitmap is complete.
  *
- * A write is marked there before it is applied. Points are forgotten there before marks are taken away, so whenever this process
- * ends the marks are whole for the points that are named.
+ * A write is marked before it is applied, and points are removed from the header before their marks are cleared. So
+ * whenever this process dies, the bitmap is complete for the listed points.
  */
 import { closeSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
 import { join } from "node:path";
@@ -20,7 +20,7 @@ import { GranuleMap } from "./granule-map.ts";
 import { type ChangedBlocks } from "./changed-blocks.ts";
 
 type MarkedDisk = ChangedBlocksHeader["disks"][number];
-/** Who may write to the disks. */
+/** The current writer of the disks. */
 export type DiskUse = Pick<ChangedBlocksHeader, "writer" | "standby" | "stamps" | "isShutDown">;
 type FoundMarks = ChangedBlocksHeader & { readonly written: GranuleMap };
 
@@ -71,7 +71,7 @@ export class ChangedBlocksFile {
     }
   }
 
-  /** Writes the files anew from `lack`. */
+  /** Rewrites both files from `lack`. */
   begin(lack: ChangedBlocks, use: DiskUse): void {
     this.#use = use;
     this.#attempt(() => {
@@ -103,7 +103,7 @@ export class ChangedBlocksFile {
     });
   }
 
-  /** Updates the files after the vault has kept a point. */
+  /** Updates the files after the vault has stored a point. */
   follow(lack: ChangedBlocks): void {
     this.#attempt(() => {
       this.#writeHead(lack);
@@ -148,12 +148,15 @@ export class ChangedBlocksFile {
     }
   }
 
-  /** Logs a failed write and goes on: only the next engine needs the files, so a full run directory must not stop this one. */
+  /** Logs a failed write and continues: only the next engine needs the files, so a full run directory must not stop this one. */
   #attempt(write: () => void): void {
     try {
       write();
     } catch (error) {
-      this.#log.warn({ error }, "the next engine will not know what the vault lacks: make room in the run directory");
+      this.#log.warn(
+        { error },
+        "cannot save the changed blocks for the next engine: free some space in the run directory",
+      );
       rmSync(this.#headPath, { force: true });
       this.#close();
     }

@@ -7,16 +7,19 @@ import { type Stretch, ChangedBlocks } from "./changed-blocks.ts";
 
 const GRANULES = 24;
 
-/** What happens to a side of a pair, and what it is told of the vault; `which` chooses among what there has been. */
-type Step = { readonly tag: "write" | "cut" | "endEpoch" | "keep" | "hear" | "newSession" | "unseen"; which: number };
+/** An event on one side of a pair, or a report about the vault; `which` selects among earlier cuts or epochs. */
+type Step = {
+  readonly tag: "write" | "cut" | "endEpoch" | "commit" | "peerCommit" | "newSession" | "unseen";
+  which: number;
+};
 
-/** Beside what is looked at, all that was ever written, in its order. */
+/** The tracker under test, together with a complete ordered history of writes. */
 class Life {
   readonly lack = new ChangedBlocks(new GranuleMap([GRANULES * GRANULE_BYTES]));
   readonly #written: number[] = [];
-  /** Pieces that a courier may still bring to the vault, and how much was written before they ended. */
+  /** Segments that a courier may still deliver, with the number of writes before each ended. */
   #cuts: { readonly next: Stretch; readonly count: number }[] = [];
-  /** Of this session: how much was written before each epoch ended. */
+  /** The number of writes before each epoch of this session ended. */
   #epochs: { readonly epoch: number; readonly count: number }[] = [];
   #epoch = 0;
   readonly #points = new Map<string, number>();
@@ -34,26 +37,26 @@ class Life {
       this.#epoch += 1;
       this.#epochs.push({ epoch: this.#epoch, count });
       lack.begin(this.#epoch);
-    } else if (tag === "keep" && this.#cuts.length > 0) {
+    } else if (tag === "commit" && this.#cuts.length > 0) {
       const cut = present(this.#cuts[which % this.#cuts.length], "a cut");
       this.#points.set(id, cut.count);
       lack.keep(cut.next, id);
-    } else if (tag === "hear" && this.#epochs.length > 0) {
+    } else if (tag === "peerCommit" && this.#epochs.length > 0) {
       const ended = present(this.#epochs[which % this.#epochs.length], "an epoch");
       this.#points.set(id, ended.count);
       lack.keepEpoch(ended.epoch, id);
     } else if (tag === "newSession") {
       this.#epochs = [];
-      this.#epoch = 0; // The next one may count anew.
+      this.#epoch = 0; // The next session may restart the count.
       lack.forgetEpochs();
     } else if (tag === "unseen") {
       this.#written.push(which % GRANULES);
-      this.#cuts = []; // Their courier was sent away before.
+      this.#cuts = []; // Their courier was disconnected earlier.
       lack.forgetPoints();
     }
   }
 
-  /** Granules that the vault lacks of a point that counts as known, and that nobody would send. */
+  /** Granules that have changed since a known point but would not be sent. */
   get forgotten(): readonly number[] {
     const marks = this.lack.sum().encode();
     const isMarked = (granule: number): boolean => ((marks[granule >> 3] ?? 0) & (1 << (granule & 7))) !== 0;
@@ -62,9 +65,9 @@ class Life {
   }
 }
 
-const tags = ["write", "write", "write", "cut", "cut", "endEpoch", "endEpoch", "keep", "hear"] as const;
+const tags = ["write", "write", "write", "cut", "cut", "endEpoch", "endEpoch", "commit", "peerCommit"] as const;
 
-test("[changed-blocks] in every order of events all that was written since a known point counts as lacking", () => {
+test("[changed-blocks] in every order of events all that was written since a known point counts as changed", () => {
   const step = fc.record({ tag: fc.constantFrom<Step["tag"]>(...tags, "newSession", "unseen"), which: fc.nat(1_000) });
   const known = { points: 0, shrunk: 0 };
   fc.assert(
@@ -80,7 +83,7 @@ test("[changed-blocks] in every order of events all that was written since a kno
     }),
     { numRuns: 300 },
   );
-  // Not because everything is forgotten, or nothing.
+  // Guards against passing trivially by forgetting everything or nothing.
   expect(known.points).toBeGreaterThan(1_000);
   expect(known.shrunk).toBeGreaterThan(200);
 });

@@ -1,12 +1,12 @@
 /**
- * What the vault lacks of this side's disks: all that was written since a point that it has.
+ * Changed block tracking for the vault: everything written to this side's disks since a point that the vault has.
  *
- * The time since then is cut into stretches, each with a map of what was written in it. A stretch begins where a piece for the
- * courier ends (source-port.ts), and where an epoch does. Once the vault has a point of the beginning of a stretch, all before it
- * is forgotten. It makes no difference which side's courier sent that point, because at the end of an epoch both sides'
- * disks hold the same.
+ * The time since then is divided into intervals, each with its own bitmap. An interval begins at the end of a courier's
+ * segment (source-port.ts) or of an epoch. Once the vault has a point for the start of an interval, all earlier ones
+ * are dropped. It does not matter which side's courier sent that point, because both sides' disks are identical at the
+ * end of an epoch.
  *
- * So the marks may cover more than the vault lacks, but never less.
+ * So the marks may cover more than the vault is missing, but never less.
  */
 import { present } from "../../../lib/assert.ts";
 import { type GranuleMap } from "./granule-map.ts";
@@ -14,16 +14,15 @@ import { type GranuleMap } from "./granule-map.ts";
 export type Stretch = {
   readonly number: number;
   readonly written: GranuleMap;
-  /** All that was written in later epochs of the session is in this stretch or a later one; Infinity: nobody knows. */
+  /** All writes of the session's later epochs are in this interval or a later one; Infinity if unknown. */
   afterEpoch: number;
 };
 
-/** All writes after the point are in the stretches from number `since` on. */
+/** All writes after the point are in the intervals from number `since` on. */
 type Point = { readonly id: string; since: number; readonly isOffered?: true };
 
-/** This is more stretches than a courier has in flight. Beyond it the oldest ones are merged. */
+/** More intervals than a courier has in flight. Beyond it the oldest ones are merged. */
 const STRETCHES_MAX = 8;
-/** How many points are remembered. */
 const POINTS_MAX = 32;
 /** Unconfirmed points have their own limit, so that a vault that refuses many does not displace the confirmed ones. */
 const OFFERED_MAX = 8;
@@ -33,7 +32,7 @@ export class ChangedBlocks {
   readonly #stretches: Stretch[];
   #points: Point[];
 
-  /** `before`: what an earlier engine has left. */
+  /** `before` is the state saved by a previous engine. */
   constructor(nothing: GranuleMap, before?: { readonly written: GranuleMap; readonly points: readonly string[] }) {
     this.#nothing = nothing;
     this.#stretches = [{ number: 0, written: before?.written ?? nothing.fresh(), afterEpoch: Infinity }];
@@ -45,16 +44,15 @@ export class ChangedBlocks {
     return this.#points.map(({ id }) => id);
   }
 
-  /** The current stretch. */
   get now(): Stretch {
-    return present(this.#stretches.at(-1), "there is always a stretch");
+    return present(this.#stretches.at(-1), "there is always an interval");
   }
 
   note(disk: number, offset: number, bytes: number): void {
     this.now.written.mark(disk, offset, bytes);
   }
 
-  /** Begins a new stretch for the writes from now on. `afterEpoch` is the epoch that has just ended, if one has. */
+  /** Begins a new interval for the writes from now on. `afterEpoch` is the epoch that has just ended, if one has. */
   begin(afterEpoch = Infinity): Stretch {
     const stretch = { number: this.now.number + 1, written: this.#nothing.fresh(), afterEpoch };
     this.#stretches.push(stretch);
@@ -76,13 +74,13 @@ export class ChangedBlocks {
     }
   }
 
-  /** Whether at least `count` stretches begin at a known epoch. */
+  /** True if at least `count` intervals begin at a known epoch. */
   hasEpochs(count: number): boolean {
     return this.#stretches.filter(({ afterEpoch }) => afterEpoch !== Infinity).length >= count;
   }
 
   /**
-   * Notes that the vault has a point of the moment at which `stretch` began. Has no effect if a later point is known.
+   * Records that the vault has a point of the moment at which `stretch` began. Has no effect if a later point is known.
    */
   keep({ number }: Stretch, id: string): void {
     this.#keepSince(
@@ -91,7 +89,7 @@ export class ChangedBlocks {
     );
   }
 
-  /** Notes that the vault has a point of the end of `epoch`. Returns false if the writes since then are not known. */
+  /** Records that the vault has a point of the end of `epoch`. Returns false if the writes since then are not known. */
   keepEpoch(epoch: number, id: string): boolean {
     const stretch = this.#stretches.findLast(({ afterEpoch }) => afterEpoch <= epoch);
     this.#keepSince(stretch, id);
@@ -113,7 +111,7 @@ export class ChangedBlocks {
     );
   }
 
-  /** Notes that the vault has this point. Has no effect on an unknown one. */
+  /** Records that the vault has this point. Has no effect on an unknown one. */
   confirm(id: string): void {
     const since = this.#points.find((point) => point.id === id)?.since;
     this.#keepSince(
@@ -141,7 +139,7 @@ export class ChangedBlocks {
     this.#points = [...others, { id, since: stretch.number }].slice(-POINTS_MAX);
   }
 
-  /** Forgets at which epochs the stretches began, because another session may count its epochs anew. */
+  /** Clears the intervals' epoch numbers, because a new session may restart the count. */
   forgetEpochs(): void {
     for (const stretch of this.#stretches) {
       stretch.afterEpoch = Infinity;
@@ -155,7 +153,7 @@ export class ChangedBlocks {
     this.#points = [];
   }
 
-  /** The union of all stretches. */
+  /** The union of all intervals. */
   sum(): GranuleMap {
     const sum = this.#nothing.fresh();
     for (const { written } of this.#stretches) {

@@ -29,7 +29,7 @@ export type CourierServerOptions = {
   /** Asks the side that runs the guest to freeze or thaw it; false if that side is absent or too old. */
   readonly askFreeze: (wish: FreezeRequest) => boolean;
   readonly group: GroupCutsOptions;
-  /** The move for which the guest stands still, so that the point of a cut is its last one. */
+  /** The planned move for which the guest is paused, which makes the point of a cut its last one. */
   readonly movedFor?: (() => string | undefined) | undefined;
 };
 
@@ -59,12 +59,12 @@ export class CourierServer {
   readonly #source: Source;
   #listener: SourceListener | undefined;
   #current: { readonly line: CourierLine; readonly courier: PieceFeed } | undefined;
-  /** The feeds of all connections. One that is closing can still report a kept point. */
+  /** The feeds of all connections. One that is closing can still report a stored point. */
   readonly #feeds = new Map<CourierLine, PieceFeed>();
   readonly #ticking: NodeJS.Timeout;
   readonly #frozenCuts: FrozenCuts;
   readonly #groupCuts: GroupCuts;
-  /** For a cut that waits for the guest to be frozen: how long it may wait for the group then. */
+  /** Timeout for the group, which starts once the guest is frozen. */
   #togetherWithinMs: number | undefined;
 
   constructor(options: CourierServerOptions, source: Source) {
@@ -147,7 +147,7 @@ export class CourierServer {
     for (const feed of this.#feeds.values()) {
       feed.forgetEpochs();
     }
-    this.#giveUpWaiting("the guest has changed sides, or its standby has");
+    this.#giveUpWaiting("the VM's primary or standby has changed");
     if (this.#current?.courier.isCutWanted === true) {
       this.#cut(this.#current.courier);
     }
@@ -160,7 +160,7 @@ export class CourierServer {
     }
     const courier = this.#feeds.get(line);
     if (courier === undefined) {
-      line.end("begin comes first");
+      line.end("the first message must be begin");
     } else if (message.tag === "kept") {
       this.#keep(line, courier, message);
     } else if (message.tag === "offered") {
@@ -237,17 +237,17 @@ export class CourierServer {
     this.#groupCuts.follow(step);
   }
 
-  /** Takes the answer to a request to freeze or thaw the guest. */
+  /** Receives the response to a request to freeze or thaw the guest. */
   hearFreeze(word: Extract<FreezeWord, { readonly tag: "frozen" | "thawed" }>): void {
     this.#frozenCuts.hear(word);
   }
 
   #begin(line: CourierLine, newestPoint: string | null): void {
-    this.disconnect("another courier has come");
+    this.disconnect("another DR sender has connected");
     const { runDirectory, term } = this.#options;
     const [changedBlocks, opened, log] = [this.#source.changedBlocks(), this.#source.disks(), this.#source.writeLog()];
     if (!this.#source.isSender() || changedBlocks === undefined || opened === undefined || log === undefined) {
-      line.end("this side does not send the recovery points now");
+      line.end("this replica does not send the recovery points now");
       return;
     }
     if (newestPoint !== null) {
@@ -263,7 +263,7 @@ export class CourierServer {
     this.#feeds.set(line, courier);
   }
 
-  /** The `afterEpoch` for a stretch that begins now. */
+  /** The `afterEpoch` for an interval that begins now. */
   get #afterEpoch(): number {
     const epochs = this.#source.epochs();
     return epochs === undefined ? Infinity : epochs.now - (this.#source.hasWritten() ? 0 : 1);
@@ -296,7 +296,7 @@ export class CourierServer {
       return;
     }
     if (patienceMs !== undefined) {
-      this.#groupCuts.decline("the guest has no standby in sync");
+      this.#groupCuts.decline("the VM has no standby in sync");
     }
     this.#cutAnyway(this.#current?.courier);
   }
@@ -323,7 +323,7 @@ export class CourierServer {
   #keep(line: CourierLine, courier: PieceFeed, { piece, point }: Extract<ToSource, { tag: "kept" }>): void {
     const epoch = courier.keep(piece, point);
     if (epoch === undefined || this.#source.changedBlocks() === undefined) {
-      line.end(`the vault cannot have a whole point of the end of piece ${piece}`);
+      line.end(`the vault cannot have a complete point at the end of segment ${piece}`);
       return;
     }
     this.#source.onStored(epoch, point);
@@ -334,7 +334,7 @@ export class CourierServer {
     this.#feeds.delete(line);
     if (this.#current?.line === line) {
       this.#current = undefined;
-      this.#giveUpWaiting("the courier has ended");
+      this.#giveUpWaiting("the DR sender has exited");
     }
     if (this.#current === undefined) {
       this.#source.resetMemoryFeed();
@@ -357,7 +357,7 @@ export class CourierServer {
 
   close(): void {
     clearInterval(this.#ticking);
-    this.disconnect("the engine ends");
+    this.disconnect("the engine is exiting");
     [...this.#feeds.keys()].forEach((line) => {
       this.#whenClosed(line);
     });

@@ -1,5 +1,5 @@
 /**
- * Saves the granules that the vault lacks at a shutdown. A courier cannot rely on reading them later: a pod's volumes are unmounted
+ * Final log: saves the unsent granules at a shutdown. A courier cannot rely on reading them later: a pod's volumes are unmounted
  * when the pod ends, and any disk may be modified while its VM is off.
  */
 import { type FileHandle, rm, statfs, writeFile } from "node:fs/promises";

@@ -2,7 +2,7 @@
  * The pure state machine of a cut for which the guest's file systems are frozen, on the side that makes the recovery
  * point. The messages between the two sides are in replication/core/journal/freeze.ts.
  *
- *   none --wanted--> freezing --frozen--> frozen --cut--> thawing --thawed--> none, and now the kind of the point is known
+ *   none --request-> freezing --frozen--> frozen --cut--> thawing --thawed--> none, and now the kind of the point is known
  *                       |                    |
  *                       +---- thawed, late --+---> none, and the point is cut as it is
  *
@@ -15,22 +15,22 @@ export type FrozenCut =
   | { readonly tag: "freezing" }
   /** All that was written before the freeze is in this epoch, or an earlier one. */
   | { readonly tag: "frozen"; readonly epoch: number }
-  /** The cut is made. Whether the guest was frozen until then is what `thawed` says. */
+  /** The cut is made. `thawed` reports whether the guest stayed frozen until then. */
   | { readonly tag: "thawing" };
 
 export type FrozenCutEvent =
-  | { readonly tag: "wanted" }
+  | { readonly tag: "request" }
   | (FreezeUpdate & { readonly epoch: number })
   | { readonly tag: "cut" }
   /** The freeze timed out, or the side that was asked is gone; `why` is shown to users. */
-  | { readonly tag: "givenUp"; readonly why: string };
+  | { readonly tag: "aborted"; readonly why: string };
 
 export type FrozenCutEffect =
-  | { readonly tag: "ask"; readonly wish: FreezeRequest }
+  | { readonly tag: "send"; readonly wish: FreezeRequest }
   /** Cut without frozen file systems. */
   | { readonly tag: "cutAnyway"; readonly why: string }
   /** Reports whether the guest was frozen at the cut; if it was not, `why` has the reason. */
-  | { readonly tag: "judge"; readonly why: string };
+  | { readonly tag: "reportResult"; readonly why: string };
 
 export type FrozenCutStep = { readonly state: FrozenCut; readonly effects: readonly FrozenCutEffect[] };
 
@@ -38,18 +38,18 @@ export const NO_FROZEN_CUT: FrozenCut = { tag: "none" };
 
 export function followFrozenCut(state: FrozenCut, event: FrozenCutEvent): FrozenCutStep {
   switch (event.tag) {
-    case "wanted":
-      return { state: { tag: "freezing" }, effects: [{ tag: "ask", wish: "freeze" }] };
+    case "request":
+      return { state: { tag: "freezing" }, effects: [{ tag: "send", wish: "freeze" }] };
     case "frozen":
       return takeFrozen(state, event.epoch);
     case "cut":
       return state.tag === "frozen"
-        ? { state: { tag: "thawing" }, effects: [{ tag: "ask", wish: "thaw" }] }
+        ? { state: { tag: "thawing" }, effects: [{ tag: "send", wish: "thaw" }] }
         : { state, effects: [] };
     case "thawed":
       return end(state, event.why, []);
-    case "givenUp":
-      return end(state, event.why, [{ tag: "ask", wish: "thaw" }]);
+    case "aborted":
+      return end(state, event.why, [{ tag: "send", wish: "thaw" }]);
   }
 }
 
@@ -58,7 +58,7 @@ function takeFrozen(state: FrozenCut, epoch: number): FrozenCutStep {
     case "freezing":
       return { state: { tag: "frozen", epoch }, effects: [] };
     case "none":
-      return { state, effects: [{ tag: "ask", wish: "thaw" }] }; // The freeze came after the cut stopped waiting.
+      return { state, effects: [{ tag: "send", wish: "thaw" }] }; // The freeze came after the cut stopped waiting.
     default:
       return { state, effects: [] };
   }
@@ -69,7 +69,7 @@ function end(state: FrozenCut, why: string, before: readonly FrozenCutEffect[]):
     case "none":
       return { state, effects: [] };
     case "thawing":
-      return { state: NO_FROZEN_CUT, effects: [...before, { tag: "judge", why }] };
+      return { state: NO_FROZEN_CUT, effects: [...before, { tag: "reportResult", why }] };
     default:
       return { state: NO_FROZEN_CUT, effects: [...before, { tag: "cutAnyway", why }] };
   }

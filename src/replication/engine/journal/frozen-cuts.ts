@@ -1,4 +1,4 @@
-/** Has the guest frozen for cuts that are to show frozen file systems, and says of each cut what came of it. */
+/** Freeze coordinator for application-consistent cuts: requests the freeze, and reports its result for each cut. */
 import { type FreezeRequest, type FreezeWord } from "../../core/journal/freeze.ts";
 import { type FreezeResult } from "../../core/journal/source-port.ts";
 import { followFrozenCut, type FrozenCut, type FrozenCutEvent, NO_FROZEN_CUT } from "./frozen-cut.ts";
@@ -10,15 +10,14 @@ export type FrozenCutsOptions = {
   readonly onReady: () => void;
 };
 
-/** How long to wait for the answer to `thaw`. */
 const THAW_MS = 5_000;
-const NOBODY = "the side that runs the guest is not there for a moment, or is of an older version";
+const NOBODY = "the primary is briefly unavailable, or runs an older version";
 
 export class FrozenCuts {
   readonly #options: FrozenCutsOptions;
   #state: FrozenCut = NO_FROZEN_CUT;
   #patience: NodeJS.Timeout | undefined;
-  /** Why the next cut is made without the requested freeze. */
+  /** The reason why the next cut is made without the requested freeze. */
   #whyNot: string | undefined;
   #judge: (result: FreezeResult) => void = () => undefined;
 
@@ -26,31 +25,31 @@ export class FrozenCuts {
     this.#options = options;
   }
 
-  /** A cut is wanted, and is made after `patienceMs` at the latest. */
+  /** Requests a cut, which is made after `patienceMs` at the latest. */
   want(patienceMs: number): void {
-    this.giveUp("another recovery point is wanted");
+    this.giveUp("another recovery point was requested");
     this.#whyNot = undefined;
     this.#setPatience(patienceMs, `they were not frozen within ${Math.round(patienceMs / 100) / 10} s`);
-    this.#follow({ tag: "wanted" });
+    this.#follow({ tag: "request" });
   }
 
   hear(word: Extract<FreezeWord, { readonly tag: "frozen" | "thawed" }>): void {
     this.#follow(word);
   }
 
-  /** Whether a cut waits for the guest to be frozen, or for the epoch in which it was. */
+  /** True while a cut waits for the guest to be frozen, or for the epoch in which it was. */
   get isAwaited(): boolean {
     return this.#state.tag === "freezing" || this.#state.tag === "frozen";
   }
 
-  /** Whether the guest is frozen, and everything that it wrote before is in epochs that have ended. */
+  /** True if the guest is frozen, and everything that it wrote before is in epochs that have ended. */
   isDue(endedEpoch: number): boolean {
     return this.#state.tag === "frozen" && endedEpoch >= this.#state.epoch;
   }
 
   /** Stops waiting, because the courier or the side that runs the guest is gone. */
   giveUp(why: string): void {
-    this.#follow({ tag: "givenUp", why });
+    this.#follow({ tag: "aborted", why });
   }
 
   /** Call this with each cut. Resolves with whether the guest was frozen; undefined if no freeze was requested. */
@@ -61,7 +60,7 @@ export class FrozenCuts {
       return Promise.resolve(why === undefined ? undefined : { isFrozen: false, why });
     }
     const judged = new Promise<FreezeResult>((resolve) => (this.#judge = resolve));
-    this.#setPatience(THAW_MS, "nobody says whether they were still frozen");
+    this.#setPatience(THAW_MS, "it is unknown whether they were still frozen");
     this.#follow({ tag: "cut" });
     return judged;
   }
@@ -82,7 +81,7 @@ export class FrozenCuts {
     }
     for (const effect of effects) {
       switch (effect.tag) {
-        case "ask":
+        case "send":
           if (!this.#options.ask(effect.wish)) {
             this.#follow({ tag: "thawed", epoch: 0, why: NOBODY });
           }
@@ -91,7 +90,7 @@ export class FrozenCuts {
           this.#whyNot = effect.why;
           this.#options.onReady();
           break;
-        case "judge":
+        case "reportResult":
           this.#judge({ isFrozen: effect.why === "", why: effect.why });
           break;
       }

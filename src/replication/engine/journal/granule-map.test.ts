@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { GRANULE_BYTES } from "../disks/dirty-map.ts";
 import { GranuleMap } from "./granule-map.ts";
 
-/** The second disk begins in the midst of a part of the map, and is longer than two of them. */
+/** The second disk begins in the middle of a part of the map, and is longer than two of them. */
 const SIZES = [10 * GRANULE_BYTES + 1, 70_000 * GRANULE_BYTES, 512];
 
 const run = fc
@@ -33,7 +33,7 @@ function encode(runs: readonly Run[]): Buffer {
   return Buffer.concat(parts);
 }
 
-test("a map is laid out as couriers read it, however it came to be", () => {
+test("a map is laid out as couriers read it, however it was built", () => {
   fc.assert(
     fc.property(fc.array(run, { maxLength: 6 }), fc.array(run, { maxLength: 6 }), (some, others) => {
       const map = mark(new GranuleMap(SIZES), some);
@@ -57,7 +57,7 @@ test("a map is laid out as couriers read it, however it came to be", () => {
   );
 });
 
-test("all of it is marked up to the last granule, and not behind it", () => {
+test("markAll marks up to the last granule and not beyond", () => {
   const map = new GranuleMap(SIZES);
   map.markAll();
   expect(map.markedBytes).toBe((11 + 70_000 + 1) * GRANULE_BYTES);

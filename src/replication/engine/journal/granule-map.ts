@@ -1,5 +1,5 @@
 /**
- * Which granules of a guest's disks are marked: one bit each, all disks in one map, laid out as a MarksFile has them
+ * Sparse bitmap of a guest's disks: one bit per granule, all disks in one map, laid out as a MarksFile has them
  * (replication/core/journal/source-port.ts).
  *
  * Only parts in which something is marked take memory, so that a map of what was written in some seconds costs next to nothing
@@ -107,7 +107,7 @@ export class GranuleMap {
     }
   }
 
-  /** The bytes of the file that hold what [offset, offset + bytes) of a disk touches, in pieces that need not be copied. */
+  /** Yields, without copying, the chunks of the encoded map that cover [offset, offset + bytes) of a disk. */
   *pieces(disk: number, offset: number, bytes: number): Generator<MarkedBytes> {
     const { from, to } = this.#bitsOf(disk, offset, bytes);
     for (let at = Math.floor(from / 8); at < Math.ceil(to / 8);) {

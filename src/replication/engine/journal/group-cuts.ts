@@ -1,4 +1,6 @@
-/** Makes a guest's cuts at the same instant as those of the rest of its group; see replication/core/journal/group-cut.ts. */
+/**
+ * Consistency group member: cuts a guest's points at the same instant as its group (replication/core/journal/group-cut.ts).
+ */
 import { type GroupCutUpdate, type GroupCutStep } from "../../core/journal/group-cut.ts";
 import { type TogetherResult } from "../../core/journal/source-port.ts";
 
@@ -8,7 +10,7 @@ export type GroupCutsOptions = {
   readonly delayAcknowledgements: (isDelayed: boolean) => void;
 };
 
-/** How long acknowledgements, and so the guest's output, wait at most. A primary drops a standby that is silent for 1 s. */
+/** Maximum delay of acknowledgements, and so of the guest's output. A primary drops a standby that is silent for 1 s. */
 const HOLD_MS = 300;
 
 export class GroupCuts {
@@ -18,7 +20,7 @@ export class GroupCuts {
   #state: "none" | "ready" | "cutting" | "cut" = "none";
   #cut = { atMs: 0, groupSize: 0 };
   #patience: NodeJS.Timeout | undefined;
-  /** Why the next cut is made without the group. */
+  /** The reason why the next cut is made without the group. */
   #whyNot: string | undefined;
   #judge: (result: TogetherResult) => void = () => undefined;
 
@@ -30,10 +32,10 @@ export class GroupCuts {
 
   /** Reports the guest as ready for the group's cut. After `patienceMs` it is cut alone. */
   want(patienceMs: number): void {
-    this.giveUp("another recovery point is wanted");
+    this.giveUp("another recovery point was requested");
     this.#whyNot = undefined;
     this.#state = "ready";
-    this.#setPatience(patienceMs, "other guests of the group were not ready in time");
+    this.#setPatience(patienceMs, "other VMs of the group were not ready in time");
     this.#options.tellAgent("ready");
   }
 
@@ -48,13 +50,13 @@ export class GroupCuts {
     } else if (this.#state === "ready") {
       this.#state = "cutting";
       this.#cut = step;
-      this.#setPatience(HOLD_MS, "another guest of the group was not cut in time");
+      this.#setPatience(HOLD_MS, "another VM of the group was not captured in time");
       this.#options.delayAcknowledgements(true);
       this.#onReady();
     }
   }
 
-  /** Whether a cut waits for the others of the group. */
+  /** True while a cut waits for the rest of the group. */
   get isAwaited(): boolean {
     return this.#state === "ready";
   }
@@ -69,7 +71,7 @@ export class GroupCuts {
     if (this.#state === "ready") {
       this.#state = "none"; // It could not wait: a guest is frozen for seconds only.
       clearTimeout(this.#patience);
-      this.#whyNot = "the guest was cut before others of the group were ready";
+      this.#whyNot = "the VM was captured before the rest of the group was ready";
     }
     const why = this.#whyNot;
     this.#whyNot = undefined;
@@ -102,7 +104,7 @@ export class GroupCuts {
       this.#judge({ groupSize: why === "" ? this.#cut.groupSize : null, why });
       return;
     }
-    this.#whyNot = why === "" ? "the others of the group did not wait for it" : why;
+    this.#whyNot = why === "" ? "the rest of the group did not wait for it" : why;
     if (before === "ready") {
       this.#onReady();
     }

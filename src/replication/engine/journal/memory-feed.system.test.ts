@@ -95,7 +95,7 @@ function layLog(image: Buffer, path: string): void {
   }
 }
 
-test("whatever breaks on the way, a kept image is of one epoch, and only what changed is read for it", async () => {
+test("whatever fails, a stored image is from one epoch, and only changed pages are read for it", async () => {
   const random = new Random(11);
   const guest = new PlayedMemory(random);
   guest.runEpoch();
@@ -152,7 +152,7 @@ test("whatever breaks on the way, a kept image is of one epoch, and only what ch
   expect(Math.min(...Object.values(seen))).toBeGreaterThan(5);
 });
 
-test("there is no memory of an epoch that brought no device state, nor while nobody wants any", async () => {
+test("there is no memory image for an epoch without device state, or while memory points are disabled", async () => {
   const guest = new PlayedMemory(new Random(3));
   const order = { since: null, log, directory };
   expect(await guest.feed.begin({ ...order, epoch: 0 })).toBeUndefined();

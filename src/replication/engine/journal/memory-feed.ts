@@ -1,9 +1,9 @@
 /**
- * Gives a courier the memory of a guest whose QEMU waits here, as it was at the end of an epoch (source-port.ts).
+ * Memory feed: gives a courier an image of the standby QEMU's memory as of the end of an epoch (source-port.ts).
  *
- * Which pages have changed since the vault got them is noted as epochs are applied. An image begins between two epochs. From then on
- * the courier reads the marked pages out of the waiting QEMU, and each of them that an epoch is about to change is saved first. So
- * the image costs the session one more read of such a page, once, and the running guest nothing.
+ * Pages that have changed since the vault got them are marked as epochs are applied. An image begins between two
+ * epochs. The courier then reads the marked pages from the waiting QEMU, and any that an epoch is about to change is
+ * saved first (copy-on-write). This costs the session one extra read per such page, and the running guest nothing.
  */
 import { rmSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
@@ -16,7 +16,7 @@ import { type SourceFile, type SourceMemory } from "../../core/journal/source-po
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { type PieceLog, type WriteLog } from "./write-log.ts";
 
-/** What a courier needs to know about the standby's QEMU. */
+/** The standby's QEMU, as described to a courier. */
 export type WaitingQemu = Pick<SourceMemory, "pid" | "startTime" | "qemuVersion" | "machineType" | "drives"> & {
   readonly memory: Pick<GuestMemory, "blocks" | "pageCount" | "read">;
 };
@@ -33,7 +33,7 @@ export type ImageOrder = {
 
 type NotedState = { readonly epoch: number; readonly state: Uint8Array; readonly takenAtMs: number };
 type Image = {
-  /** Pages that still are as the image wants them; undefined: nothing more is saved. */
+  /** Marked pages that are unchanged since the image began; undefined once copy-on-write has stopped. */
   unsaved: PageSet | undefined;
   readonly log: PieceLog;
   readonly bytesMax: number;
@@ -47,14 +47,14 @@ type Beginning = { readonly epoch: number; readonly begin: () => void; readonly 
 
 /** This many pages are read in 1 to 4 ms. */
 const PAGES_PER_STEP = 2048;
-/** The share of the log's room that memory may use; the rest is for disk writes. */
+/** The share of the log's capacity that memory may use; the rest is for disk writes. */
 const LOG_SHARE = 0.5;
 
 export class MemoryFeed {
   readonly #qemu: WaitingQemu;
-  /** Pages that the vault lacks and no courier is sending; undefined while memory is not requested. */
+  /** Changed pages that no courier is sending; undefined while memory is not requested. */
   #lack: PageSet | undefined;
-  /** What was given to a courier since the newest point with memory: the vault may lose it again. */
+  /** Pages given to a courier since the latest point with memory. The vault may still discard them. */
   #given: PageSet;
   /** The vault's point that these sets are relative to; null if it has none, undefined if that is unknown. */
   #since: string | null | undefined;
@@ -89,7 +89,7 @@ export class MemoryFeed {
     this.#given = new PageSet(isWanted ? pageCount : 0);
   }
 
-  /** A session begins, which counts its epochs anew. */
+  /** Resets the epoch count for a new session. */
   beginSession(): void {
     this.#epoch = 0;
     this.#noted = undefined;
@@ -163,7 +163,7 @@ export class MemoryFeed {
   /** To be called between two epochs. Resolves with undefined where there is no memory of that moment. */
   begin(order: ImageOrder): Promise<SourceMemory | undefined> {
     if (this.#image?.isRead === false) {
-      this.forget(); // Nobody knows how much of it has come to the vault.
+      this.forget(); // It is unknown how much of the image has reached the vault.
     }
     this.#endImage();
     const noted = this.#noted;
@@ -173,7 +173,7 @@ export class MemoryFeed {
     const own = { ...noted, state: noted.state.slice() };
     const { promise, resolve } = Promise.withResolvers<SourceMemory | undefined>();
     const begin = (): void => {
-      // Without room for its files there is no memory; the disks have their point all the same.
+      // Without space for its files, the point has only the disks.
       this.#open(order, own).then(resolve, () => {
         this.forget();
         resolve(undefined);
@@ -191,8 +191,8 @@ export class MemoryFeed {
   }
 
   /**
-   * Call this when the courier has read every marked page. Resolves with the file of saved pages that it has to lay
-   * over them; with null if there was no room for all of those.
+   * Call when the courier has read every marked page. Resolves with the file of saved pages that it must apply over
+   * them, or null if they did not all fit.
    */
   async endReading(): Promise<SourceFile | null> {
     const image = this.#image;
@@ -205,9 +205,7 @@ export class MemoryFeed {
     return file === null ? { path: "", bytes: 0 } : (file ?? null);
   }
 
-  /**
-   * Notes that the vault has the memory of `point`; null means that it has lost all it was given since the last point.
-   */
+  /** Records that the vault has the memory of `point`. Null means that it has discarded everything since the last point. */
   keep(point: string | null): void {
     this.#endImage();
     if (point !== null) {
@@ -220,7 +218,7 @@ export class MemoryFeed {
     this.#given.clear();
   }
 
-  /** Notes that the courier has left, so the vault may lack what that courier was given. */
+  /** Marks the pages in flight as unsent, because their courier has disconnected. */
   forget(): void {
     this.keep(null);
   }

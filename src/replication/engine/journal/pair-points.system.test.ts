@@ -1,8 +1,8 @@
 /**
- * The recovery points of a pair, through whatever happens to it and in whatever order: each is exactly what the disks of the side
- * that sent it held, though the vault's images keep what broken transfers left in them. Each seed is a life of its own.
+ * Randomized test of a pair's recovery points: in any order of events, each point equals the disks of the side that
+ * sent it, although failed transfers leave data in the vault's images. Each seed is an independent run.
  *
- * TWINRUN_PAIR_SEEDS=200 adds so many to the few that there always are.
+ * TWINRUN_PAIR_SEEDS=200 adds that many seeds to the default ones.
  */
 import { expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -17,7 +17,7 @@ import { Random } from "../../../lib/random.ts";
 
 const seedsCount = 10 + Number(process.env["TWINRUN_PAIR_SEEDS"] ?? 0);
 const PATIENCE_MS = 60_000;
-/** As long as a point is on its way, up to so many other things happen. */
+/** The maximum number of other events while a point is in flight. */
 const MEANWHILE_MAX = 12;
 
 class PairPoints {
@@ -25,7 +25,7 @@ class PairPoints {
   readonly #random: Random;
   /** One on each side, and one vault for both. */
   readonly #takers: ReadonlyMap<PlayedSide, PointTaker>;
-  /** Those with a point on its way. */
+  /** The couriers with a point in flight. */
   readonly #busy = new Set<PlayedSide>();
   readonly counts = { points: 0, byStandby: 0, compared: 0 };
 
@@ -49,7 +49,7 @@ class PairPoints {
       await this.#pick(steps)();
       await sleep(0);
     }
-    // Whatever happened, in the end somebody sends a point; a primary may first wait in vain for its standby's word.
+    // Some side eventually sends a point, although a primary may first time out waiting for its standby.
     const before = this.counts.points;
     const endMs = Date.now() + PATIENCE_MS;
     while (this.counts.points < before + 2 && Date.now() < endMs) {
@@ -60,7 +60,7 @@ class PairPoints {
     expect(this.counts.points).toBeGreaterThan(before + 1);
   }
 
-  /** Of the pair. */
+  /** A random event of the pair. */
   get #events(): readonly (() => Promise<unknown>)[] {
     const pair = this.#pair;
     return [
@@ -110,7 +110,7 @@ class PairPoints {
         await meanwhile?.();
       },
     });
-    await this.#pair.endEpoch(); // The end of a piece may wait for it.
+    await this.#pair.endEpoch(); // The end of a segment may wait for it.
     const point = await taking;
     this.#busy.delete(side);
     if (point !== undefined) {
@@ -156,7 +156,7 @@ test(
       totals.byStandby += points.counts.byStandby;
       totals.compared += points.counts.compared;
     }
-    // Not by chance: both sides have sent many, and most without a comparison of whole disks.
+    // Guards against a trivial pass: both sides have sent many, and most without a comparison of whole disks.
     expect(totals.byStandby).toBeGreaterThan(20);
     expect(totals.points).toBeGreaterThan(2 * totals.byStandby);
     expect(totals.compared).toBeLessThan(totals.points / 2);

@@ -1,9 +1,9 @@
 /**
- * What one courier is given over one connection: pieces, each with the log of what was written in it and what has to be copied from
- * the disks (replication/core/journal/source-port.ts).
+ * Segment feed of one courier connection. Each segment has a log of its writes, and marks for the granules to copy from
+ * the disks (replication/core/journal/source-port.ts, where a segment is called `piece`).
  *
- * If the log of a piece breaks, everything that was written in that piece has to be copied. What the vault lacks is
- * kept elsewhere (changed-blocks.ts), so nothing is lost with the connection.
+ * If a segment's log fails, everything written in it has to be copied. Changed blocks are tracked separately
+ * (changed-blocks.ts), so nothing is lost with the connection.
  */
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
@@ -53,15 +53,15 @@ export type Cut = {
 };
 
 /**
- * How many unconfirmed pieces are kept. A courier that copies for hours cuts many before the vault keeps one; it has
- * read the older ones by then, and their logs take room.
+ * Limit of unconfirmed segments. A courier that copies for hours cuts many before the vault stores one; it has read the
+ * older ones by then, and their logs take up space.
  */
 const PIECES_MAX = 3;
 /** The rest of the space is for the next log, which grows while this one is sent. */
 const LOG_FILLING_SHARE = 1 / 3;
 /** A point that needs a copy is neither frozen nor cut with its group, so deferred granules are copied only this often. */
 const DEFERRED_EVERY_PIECES = 64;
-/** Begins the names of the marks' directories in the run directory; {@link removeMarks} removes those left behind. */
+/** Name prefix of the marks' directories in the run directory; {@link removeMarks} removes those left behind. */
 const MARKS_PREFIX = "recovery-marks-";
 
 export function removeMarks(runDirectory: string): void {
@@ -75,7 +75,7 @@ type Piece = Cut & {
   readonly written: GranuleMap;
   readonly copied: GranuleMap;
   readonly writes: PieceLog;
-  /** The stretch that began at the cut. */
+  /** The interval that began at the cut. */
   readonly next: Stretch;
   isWhole: boolean;
 };
@@ -84,24 +84,24 @@ export class PieceFeed {
   readonly #options: PieceFeedOptions;
   /** Removed when the courier disconnects. */
   readonly marksDirectory: string;
-  /** Pieces that the vault has not confirmed yet. */
+  /** Segments that the vault has not confirmed yet. */
   readonly #pieces: Piece[] = [];
   #number = 1;
-  /** Granules that the courier has to copy from the disks for the current piece. */
+  /** Granules that the courier has to copy from the disks for the current segment. */
   #copied: GranuleMap;
   /** Granules that could not be compared with the vault, because the VM was writing to them. */
   #deferred: GranuleMap;
-  /** The last piece with marks, until a later one is kept. The courier may be reading the disks meanwhile. */
+  /** The last segment with marks, until a later one is committed. The courier may be reading the disks meanwhile. */
   #copyPiece = Infinity;
   #stretch: Stretch;
   #writes: PieceLog;
   #told: Promise<void> = Promise.resolve();
   #isOver = false;
-  /** The number of the first piece that ends in the pair's present session. */
+  /** The number of the first segment that ends in the pair's present session. */
   #firstOfSession = 1;
-  /** The courier waits for the end of a piece. */
+  /** The courier waits for the end of a segment. */
   isCutWanted = false;
-  /** The vault's newest point with memory (null: none) if the next piece is to have memory too; otherwise undefined. */
+  /** The vault's newest point with memory (null: none) if the next segment is to have memory too; otherwise undefined. */
   memorySince: string | null | undefined;
 
   constructor(options: PieceFeedOptions, newestPoint: string | null, afterEpoch: number) {
@@ -132,7 +132,7 @@ export class PieceFeed {
     }
   }
 
-  /** Ends the current piece and begins the next one. */
+  /** Ends the current segment and begins the next one. */
   cut(cut: Cut): void {
     const { lack, log } = this.#options;
     this.isCutWanted = false;
@@ -189,8 +189,8 @@ export class PieceFeed {
   }
 
   /**
-   * The vault has kept a piece as a point. Returns the epoch of this session that ended with the piece, or 0 if none did; undefined
-   * if the piece cannot be a point.
+   * Records that the vault has stored a segment as a point. Returns the epoch of this session that ended with the
+   * segment, 0 if none did, or undefined if the segment cannot be a point.
    */
   keep(number: number, point: string): number | undefined {
     const piece = this.#pieces.find((each) => each.number === number);
@@ -203,7 +203,7 @@ export class PieceFeed {
     return number < this.#firstOfSession ? 0 : piece.epoch;
   }
 
-  /** The vault is about to get a piece as a point. Returns its epoch like {@link keep}. */
+  /** The vault is about to get a segment as a point. Returns its epoch like {@link keep}. */
   offer(number: number, point: string): number {
     const piece = this.#pieces.find((each) => each.number === number);
     if (piece?.isWhole !== true) {
@@ -218,7 +218,7 @@ export class PieceFeed {
     this.#pieces.find((each) => each.number === number)?.writes.remove();
   }
 
-  /** Has the courier copy a granule, with the current piece or with a later one. */
+  /** Has the courier copy a granule, with the current segment or with a later one. */
   requestCopy(disk: number, granule: number, when: "now" | "later"): void {
     (when === "now" ? this.#copied : this.#deferred).mark(disk, granule * GRANULE_BYTES, 1);
   }
@@ -228,20 +228,20 @@ export class PieceFeed {
   }
 
   /**
-   * The pair has another session, which may count its epochs anew. If the other side were told the epoch of an earlier piece, it
-   * would take it for one of this session, and forget writes that the vault lacks.
+   * Call on a new session, which may restart the epoch count. The other side would mistake an earlier segment's epoch
+   * for one of this session, and drop marks for writes that the vault does not have.
    */
   forgetEpochs(): void {
     this.#firstOfSession = this.#number;
   }
 
-  /** The size of the current piece. */
+  /** The size of the current segment. */
   get backlog(): { readonly logBytes: number; readonly markedBytes: number } {
     const broken = this.#writes.isBroken ? this.#stretch.written.markedBytes : 0;
     return { logBytes: this.#writes.bytes, markedBytes: this.#copied.markedBytes + broken };
   }
 
-  /** All that the courier has not brought to the vault. */
+  /** Bytes that the courier has not yet delivered to the vault. */
   get leftBytes(): number {
     const { logBytes, markedBytes } = this.backlog;
     return this.#pieces.reduce(

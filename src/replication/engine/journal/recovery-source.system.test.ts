@@ -1,4 +1,4 @@
-/** What an engine gives its courier: each point is what the disks held at its cut, whatever happened before. */
+/** Tests of the recovery source: each point equals the disks at its cut, whatever happened before. */
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { existsSync, mkdtempSync, readdirSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
@@ -20,15 +20,15 @@ import { WRITE_LOG_LIMITS, type WriteLogLimits } from "./write-log.ts";
 const SIZES = [40 * GRANULE_BYTES + 512, 9 * GRANULE_BYTES];
 const random = new Random(7);
 let directory: string;
-/** What the guest's disks hold. */
+/** The content of the guest's disks. */
 let contents: Buffer[];
-/** What the guest wrote, in its order. */
+/** The guest's writes, in order. */
 let written: { readonly disk: number; readonly offset: number; readonly data: Buffer }[];
 let source: RecoverySource;
 let taker: PointTaker;
-/** What was asked of whoever runs the guest. */
+/** The freeze requests sent to the primary. */
 let wishes: string[];
-/** How many points the other side was told of. */
+/** The number of points announced to the other side. */
 let toldCount: number;
 
 beforeEach(() => {
@@ -91,7 +91,7 @@ function start({
   return started;
 }
 
-/** As QEMU does: to the disk first, then the engine hears of it. */
+/** Like QEMU, writes to the disk first and then notifies the engine. */
 async function write(count: number): Promise<void> {
   const files = await Promise.all(SIZES.map((_, disk) => open(pathOf(disk), "r+")));
   for (let done = 0; done < count; done += 1) {
@@ -112,14 +112,14 @@ async function write(count: number): Promise<void> {
   await Promise.all(files.map((file) => file.close()));
 }
 
-/** While the guest writes. */
+/** Creates and checks a point while the guest writes. */
 async function expectPoint(): Promise<{ readonly wasKnown: boolean; readonly copiedCount: number }> {
   const point = await taker.takePoint();
   expect(taker.images.map((image, disk) => image.equals(contents[disk] ?? image))).toEqual([true, true]);
   return point ?? { wasKnown: false, copiedCount: -1 };
 }
 
-test("after a first copy a point is the log alone, and its files go when it is kept", async () => {
+test("after a first copy a point is the log alone, and its files are removed when it is stored", async () => {
   await write(50);
   expect(await taker.connect(socketPath())).toBe(true);
   expect(await expectPoint()).toMatchObject({ wasKnown: false, copiedCount: 50 });
@@ -134,11 +134,11 @@ test("after a first copy a point is the log alone, and its files go when it is k
   await until("the logs of kept points are removed", () => countFiles() < 5 || undefined);
 });
 
-test("what a courier that died had not brought to the vault is marked for the next one", async () => {
+test("data that a dead courier had not delivered is marked for the next one", async () => {
   await taker.connect(socketPath());
   await expectPoint();
   await write(20);
-  await taker.cut(); // And is gone, with that piece.
+  await taker.cut(); // The courier dies with that segment.
   await write(3);
   await taker.connect(socketPath());
   const point = await expectPoint();
@@ -172,7 +172,7 @@ test("a point that is made while the guest writes is what its disks held at one 
   }
 });
 
-test("[journal-limit] a log at its limit becomes marks, and the next piece has one again", async () => {
+test("[journal-limit] a log at its limit becomes marks, and the next segment has one again", async () => {
   await source.close();
   source = start({ limits: { bytesMax: 1024 * 1024 } });
   await taker.connect(socketPath());
@@ -184,7 +184,7 @@ test("[journal-limit] a log at its limit becomes marks, and the next piece has o
   expect(await expectPoint()).toMatchObject({ copiedCount: 0 });
 });
 
-test("[journal-unwritable] a folder that cannot be written to costs the log, and nothing else", async () => {
+test("[journal-unwritable] a directory that cannot be written to costs the log, and nothing else", async () => {
   writeFileSync(join(directory, "logs"), "in the way");
   await taker.connect(socketPath());
   await expectPoint();
@@ -192,10 +192,10 @@ test("[journal-unwritable] a folder that cannot be written to costs the log, and
   expect((await expectPoint()).copiedCount).toBeGreaterThan(0);
 });
 
-test("[journal-restart] the next engine knows what the vault lacks, unless somebody may have written in between", async () => {
+test("[journal-restart] the next engine has the changed blocks, unless the disks may have been written in between", async () => {
   await taker.connect(socketPath());
   await expectPoint();
-  await taker.cut(); // Answered only after the engine has heard that the point is kept.
+  await taker.cut(); // Returns only after the engine has processed the point's confirmation.
   await write(5);
   await source.close();
   source = start({ writerBefore: "1/1" });
@@ -208,7 +208,7 @@ test("[journal-restart] the next engine knows what the vault lacks, unless someb
   expect((await expectPoint()).wasKnown).toBe(false);
 });
 
-test("what the guest wrote unseen is marked; where nobody knows it, everything is", async () => {
+test("unmirrored writes are marked; if they are unknown, everything is", async () => {
   await taker.connect(socketPath());
   await expectPoint();
   let see = (): void => undefined;
@@ -231,7 +231,7 @@ test("what the guest wrote unseen is marked; where nobody knows it, everything i
   expect(await expectPoint()).toMatchObject({ wasKnown: false, copiedCount: 50 });
 });
 
-test("a standby is not told of a point from an earlier session, whose epochs were others of the same numbers", async () => {
+test("a standby is not notified of a point from an earlier session, whose epoch numbers are ambiguous", async () => {
   const beginSession = async (session: string): Promise<void> => {
     source.setSide({ as: "primary", session, maySend: true });
     source.beginEpoch(1);
@@ -242,16 +242,16 @@ test("a standby is not told of a point from an earlier session, whose epochs wer
   await taker.connect(socketPath());
   expect(await taker.takePoint({ meanwhile: () => beginSession("2") })).toMatchObject({ epoch: 1 });
   await expectPoint();
-  await taker.cut(); // Answered only after the engine has heard that both points are kept.
+  await taker.cut(); // Returns only after the engine has processed both confirmations.
   expect(toldCount).toBe(1);
 });
 
-test("a side that may not be the one that goes on sends nothing", async () => {
+test("a side that may not be the one that continues sends nothing", async () => {
   source.setSide({ as: "primary", session: undefined, maySend: false });
   expect([source.report?.hasDuty, await taker.connect(socketPath())]).toEqual([false, false]);
 });
 
-test("a standby that begins a takeover gives its courier nothing more, and lets it rest until the guest runs", async () => {
+test("a standby that begins a takeover gives its courier nothing more, and leaves it idle until the guest runs", async () => {
   source.setSide({ as: "standby", session: "1", maySend: true });
   source.beginEpoch(4);
   source.beginEpoch(5);
@@ -266,10 +266,10 @@ test("a standby that begins a takeover gives its courier nothing more, and lets 
   expect(performance.now() - beganAtMs).toBeGreaterThan(400);
 });
 
-test("a wrong word is answered, and an order that is gone takes the socket and the marks along", async () => {
+test("an invalid message is refused, and removing the order removes the socket and the marks", async () => {
   await taker.connect(socketPath());
   await taker.takePoint();
-  await taker.cut(); // After which the word before it has been heard.
+  await taker.cut(); // Returns after the previous message has been processed.
   source.follow(undefined);
   expect(source.report).toBeUndefined();
   expect(await taker.connect(socketPath())).toBe(false);
@@ -291,7 +291,7 @@ test("a guest that runs alone is cut once it is frozen, and thawed at once", asy
   await write(10);
   source.hearFreeze({ tag: "frozen", epoch: 0 });
   expect(wishes).toEqual(["freeze", "thaw"]);
-  await write(10); // Thawed, but nobody has heard of it yet.
+  await write(10); // Thawed, but not yet reported.
   source.hearFreeze({ tag: "thawed", epoch: 0, why: "" });
   const { log, freeze } = present(await piece, "a piece");
   expect(freeze).toEqual({ isFrozen: true, why: "" });
@@ -328,7 +328,7 @@ test.each([
   expect(await piece).toMatchObject({ marks: null, freeze: { isFrozen: false, why } });
 });
 
-test("a guest that is not frozen in time holds nobody up, and is thawed for all that", async () => {
+test("a guest that is not frozen in time does not block the point, and is thawed anyway", async () => {
   const { piece } = await wantFrozenCut(20);
   expect(await piece).toMatchObject({ freeze: { isFrozen: false, why: textWith() } });
   expect(wishes).toEqual(["freeze", "thaw"]);
@@ -362,7 +362,7 @@ test("guests of a group are cut at one instant, and acknowledge nothing until al
 test.each([
   ["another one is not cut", true, []],
   ["others are not ready", false, []],
-])("%s: the guest goes on, and its point is one of its own", async (_what, isCut, why) => {
+])("%s: the guest continues, and gets an independent point", async (_what, isCut, why) => {
   await beStandby();
   const piece = taker.cut({ togetherWithinMs: isCut ? 60_000 : 200 });
   await until("the guest is ready", () => wishes.includes("ready") || undefined);

@@ -1,11 +1,10 @@
 /**
- * This side's part in the guest's recovery points: knows what the vault lacks of the disks here, and gives it to a courier while this
- * side is the one that sends them (sender-role.ts).
+ * Recovery source of one side: tracks the disk blocks that the vault is missing, and feeds them to a courier while this
+ * side is the sender (sender-role.ts).
  *
- * It hears of each write before the guest is told that it is done, or before a standby applies it. Between two epochs
- * of a session both sides' disks hold the same, so both can name a point there; that is where a primary with a standby
- * cuts. A guest that runs alone is cut at any instant of the event loop, because every answered write has been seen by
- * then.
+ * It sees each write before it completes for the guest, or before a standby applies it. Between two epochs both sides'
+ * disks are identical, so both can refer to a point there; that is where a primary with a standby cuts. A guest that
+ * runs alone can be cut in any turn of the event loop, because every completed write has been seen by then.
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -32,31 +31,31 @@ export type RecoverySourceOptions = CourierServerOptions & {
   readonly guest: string;
   /** Returns false if the other side is absent, or too old to know the frame. */
   readonly tellPeer: (parts: FrameParts) => boolean;
-  /** Called when this side may have gained or lost the duty to send points. */
+  /** Called when this side may have gained or lost the sender role. */
   readonly onDutyChanged: () => void;
   readonly limits?: WriteLogLimits | undefined;
 };
 
-/** What this side is in its pair. */
+/** This side's role and session. */
 export type SourceSide = {
   readonly as: "primary" | "standby";
   /** The replication session; undefined while there is none. */
   readonly session: string | undefined;
   /**
-   * Whether this side knows that the guest goes on from these disks. That is false for a primary without the quorum's
-   * permission, and for a standby that hears nothing from its primary.
+   * True if the guest is certain to continue from these disks. False for a primary without the quorum's permission, and
+   * for a standby that has lost contact with its primary.
    */
   readonly maySend: boolean;
 };
 
 type PeerPoint = { readonly epoch: number; readonly id: string };
 
-/** How long the primary waits for the standby to take the duty over. */
+/** Time for which the primary waits for the standby to accept the sender role. */
 const PATIENCE_MS = 5_000;
 /**
- * How long a standby delays telling its courier that the duty is lost, as it is when a takeover begins. Told at once,
- * the courier would wake the vault and the agent and have its files removed here, all while the guest waits for a
- * processor.
+ * Delay before a standby notifies its courier that it is no longer the sender, as happens when a takeover begins.
+ * Otherwise the courier would wake the vault and the agent and have its files removed, all while the guest needs the
+ * CPU.
  */
 const TAKEOVER_MS = 500;
 /**
@@ -107,7 +106,7 @@ export class RecoverySource implements DiskWriteWatcher {
     });
   }
 
-  // What is asked for.
+  // Configuration.
 
   /** Applies a new order; undefined turns recovery points off. */
   follow(order: RecoveryOrder | undefined): void {
@@ -115,13 +114,13 @@ export class RecoverySource implements DiskWriteWatcher {
     this.#order = order;
     this.#followMemory();
     if (before?.directory !== order?.directory) {
-      this.#couriers.disconnect("the logs are kept elsewhere from now on");
+      this.#couriers.disconnect("the log directory has changed");
       void this.#writeLog?.close();
       const { guest, log, limits } = this.#options;
       this.#writeLog = order && new WriteLog(join(order.directory, guest), log, limits);
     }
     if (order === undefined) {
-      this.#couriers.disconnect("nobody makes recovery points of this guest any more");
+      this.#couriers.disconnect("recovery points are disabled for this VM");
       this.#couriers.stopListening();
       this.#file?.close();
       removeLack(this.#options.runDirectory);
@@ -136,7 +135,7 @@ export class RecoverySource implements DiskWriteWatcher {
     this.#options.onDutyChanged();
   }
 
-  /** Undefined where no points are made. */
+  /** Undefined while recovery points are disabled. */
   get report(): RecoverySourceReport | undefined {
     const courier = this.#couriers.feed;
     return this.#order === undefined
@@ -150,7 +149,7 @@ export class RecoverySource implements DiskWriteWatcher {
 
   // The disks.
 
-  /** Whether the guest may have made writes that are not marked yet. */
+  /** True while the guest may have made writes that are not marked yet. */
   get isBlind(): boolean {
     return this.#unseen !== undefined;
   }
@@ -162,7 +161,7 @@ export class RecoverySource implements DiskWriteWatcher {
   openDisks(disks: SourceDisks, lookBack?: LookBack): void {
     const before = this.#disks;
     this.#disks = disks;
-    this.#couriers.disconnect("the disks were opened anew");
+    this.#couriers.disconnect("the disks were reopened");
     removeFinalPoint(this.#options.runDirectory); // The next point includes it.
     if (this.#order !== undefined) {
       // The log outlasts a reboot of the host, unlike the run directory that refers to it.
@@ -180,10 +179,10 @@ export class RecoverySource implements DiskWriteWatcher {
     this.#options.onDutyChanged();
   }
 
-  /** A standby's guest is about to run on the disks that are open, in this QEMU. They are opened anew once it does. */
+  /** A standby's guest is about to run on the disks that are open, in this QEMU. They are reopened once it does. */
   expectGuest(writer: string): void {
     this.#unseen = {};
-    this.#couriers.disconnect("the guest goes on here");
+    this.#couriers.disconnect("this replica is taking over the VM");
     if (this.#lack !== undefined) {
       this.#file?.setUse(this.#lack, { writer });
     }
@@ -204,7 +203,7 @@ export class RecoverySource implements DiskWriteWatcher {
   #followMemory(): void {
     const isWanted = this.#order?.memory !== undefined;
     if (this.#memory !== undefined && this.#memory.feed.isWanted !== isWanted) {
-      this.#couriers.disconnect("the guest's memory is wanted from now on, or is not any more");
+      this.#couriers.disconnect("memory in recovery points was enabled or disabled");
       this.#memory.feed.isWanted = isWanted;
     }
   }
@@ -238,10 +237,7 @@ export class RecoverySource implements DiskWriteWatcher {
     file.begin(this.#lack, { writer, standby });
   }
 
-  /**
-   * Notes that the guest is not running, and that all its writes were seen: only engines write to its disks
-   * until it is started again. `isStill` is false when it goes on.
-   */
+  /** Records whether the guest is paused with all its writes seen. Until it resumes, only engines write to its disks. */
   noteStill(isStill: boolean): void {
     if (this.#lack !== undefined && !this.isBlind) {
       this.#file?.setUse(this.#lack, { writer: isStill ? null : (this.#disks?.writer ?? null) });
@@ -271,11 +267,11 @@ export class RecoverySource implements DiskWriteWatcher {
   async lookBack(look: LookBack): Promise<void> {
     const unseen = {};
     this.#unseen = unseen;
-    this.#couriers.disconnect("the guest's writes were not seen for a moment");
+    this.#couriers.disconnect("the VM's writes were briefly not mirrored");
     const isKnown = await look(({ disk, offset, bytes }) => {
       this.#note(disk, offset, bytes);
     }).catch((error: unknown) => {
-      this.#options.log.warn({ error }, "nobody knows all that the guest wrote: its disks are compared with the vault");
+      this.#options.log.warn({ error }, "some of the VM's writes are unknown: its disks are compared with the vault");
       return false;
     });
     if (this.#unseen !== unseen) {
@@ -289,7 +285,7 @@ export class RecoverySource implements DiskWriteWatcher {
     this.#options.onDutyChanged();
   }
 
-  // What is written.
+  // Writes.
 
   /** A watcher for a caller that numbers the disks differently; `places` maps its numbers to ours. */
   watch(places: readonly number[]): DiskWriteWatcher {
@@ -351,7 +347,7 @@ export class RecoverySource implements DiskWriteWatcher {
     }
   }
 
-  /** The other side says that the vault has a point of the end of an epoch. */
+  /** Receives the other side's announcement that the vault has a point at the end of an epoch. */
   hear(point: PeerPoint): void {
     if (point.id.startsWith(OFFERED_PREFIX)) {
       this.#lack?.offerEpoch(point.epoch, point.id.slice(OFFERED_PREFIX.length));
@@ -387,7 +383,7 @@ export class RecoverySource implements DiskWriteWatcher {
     }
     if (this.#lack.keepEpoch(point.epoch, point.id)) {
       this.#file?.follow(this.#lack);
-      this.#followDuty({ tag: "learnt" });
+      this.#followDuty({ tag: "peerPointApplied" });
       if (as === "standby") {
         this.#tell(point);
       }
@@ -402,9 +398,9 @@ export class RecoverySource implements DiskWriteWatcher {
   #followDuty(event: DutyEvent): void {
     this.#duty = followDuty(this.#duty, event);
     clearTimeout(this.#patience);
-    if (this.#duty.tag === "offers") {
+    if (this.#duty.tag === "offering") {
       this.#patience = setTimeout(() => {
-        this.#followDuty({ tag: "patienceEnded" });
+        this.#followDuty({ tag: "timedOut" });
       }, PATIENCE_MS).unref();
     }
     this.#whenDutyMayHaveChanged();
@@ -412,13 +408,13 @@ export class RecoverySource implements DiskWriteWatcher {
 
   get #hasDuty(): boolean {
     const isReady = this.#order !== undefined && this.#lack !== undefined && this.#unseen === undefined;
-    return isReady && this.#duty.tag === "sends" && this.#side.maySend;
+    return isReady && this.#duty.tag === "sending" && this.#side.maySend;
   }
 
   #whenDutyMayHaveChanged(): void {
     if (!this.#hasDuty) {
       this.#couriers.disconnect(
-        "the other side sends the recovery points",
+        "the other replica sends the recovery points",
         this.#side.as === "standby" ? TAKEOVER_MS : undefined,
       );
     }
@@ -438,14 +434,14 @@ export class RecoverySource implements DiskWriteWatcher {
   readonly #whenStored = (epoch: number, point: string): void => {
     this.#saveLack();
     const isTold = epoch > 0 && this.#tell({ epoch, id: point });
-    this.#followDuty({ tag: "kept", isTold });
+    this.#followDuty({ tag: "stored", isTold });
   };
 
   followGroup(step: GroupCutStep): void {
     this.#couriers.followGroup(step);
   }
 
-  /** Takes the answer to a request to freeze or thaw the guest. */
+  /** Receives the response to a request to freeze or thaw the guest. */
   hearFreeze(word: Extract<FreezeWord, { readonly tag: "frozen" | "thawed" }>): void {
     this.#couriers.hearFreeze(word);
   }

@@ -1,4 +1,4 @@
-/** The socket on which an engine listens for its courier, with the lines of replication/core/journal/source-port.ts. */
+/** The engine's socket for its courier, with the JSON lines protocol of replication/core/journal/source-port.ts. */
 import { rmSync } from "node:fs";
 import { createServer, type Server, type Socket } from "node:net";
 import { join } from "node:path";
@@ -14,7 +14,7 @@ import { type Log } from "../../../platform/telemetry/log.ts";
 
 /** Messages of a courier are short. */
 const LINE_LENGTH_MAX = 4096;
-/** A courier that leaves this much unread is taken to hang. */
+/** A courier that leaves this much unread is considered hung. */
 const UNREAD_BYTES_MAX = 64 * 1024;
 /** The longest wait for a freeze or for the group that a courier may ask for. */
 const PATIENCE_MS_MAX = 60_000;
@@ -22,7 +22,7 @@ const POINT_ID = /^[!-~]{1,256}$/;
 
 export type CourierLine = {
   readonly send: (message: FromSource) => void;
-  /** Says why, and ends the connection. With `afterMs` both are delayed by that time, and nothing is sent meanwhile. */
+  /** Sends the reason, and ends the connection. With `afterMs` both are delayed by that time, and nothing is sent meanwhile. */
   readonly end: (why: string, afterMs?: number) => void;
 };
 
@@ -46,7 +46,7 @@ export class SourceListener {
       this.#take(socket);
     });
     this.#server.on("error", (error) => {
-      options.log.error({ error, path: this.#path }, "no courier can ask for recovery points");
+      options.log.error({ error, path: this.#path }, "cannot listen for the DR sender");
     });
     rmSync(this.#path, { force: true });
     const umask = process.umask(0o177);
@@ -79,7 +79,7 @@ export class SourceListener {
   #read(line: CourierLine, text: string): void {
     const message = text.length > LINE_LENGTH_MAX ? undefined : parseSourceLine(text);
     if (message === undefined) {
-      line.end(`this is no message of version ${SOURCE_PORT_VERSION} of source-port.ts: ${text.slice(0, 80)}`);
+      line.end(`not a message of version ${SOURCE_PORT_VERSION} of source-port.ts: ${text.slice(0, 80)}`);
     } else {
       this.#options.onMessage(line, message);
     }

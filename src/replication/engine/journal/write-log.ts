@@ -1,9 +1,10 @@
 /**
- * The guest's writes in a file for each piece that a courier is to get, as frames (replication/core/frames.ts).
+ * Write log: the guest's writes as frames (replication/core/frames.ts), in one file for each segment that a courier is
+ * to send.
  *
- * The guest never waits for the log. Unwritten frames wait in memory, up to a limit; a disk that is full, slow or
- * broken ends the log of the current piece, which is then copied from the guest's disks by its marks. At most one
- * request to the log's disk is under way, so a disk that hangs blocks only one thread.
+ * The guest never waits for the log. Unwritten frames are buffered in memory up to a limit. A full, slow or failed disk
+ * aborts the current segment's log, and the segment is then copied from the guest's disks by its marks. At most one
+ * request to the log's disk is in flight, so a hung disk blocks only one thread.
  */
 import { randomBytes } from "node:crypto";
 import { type FileHandle, mkdir, open, rm, statfs } from "node:fs/promises";
@@ -18,9 +19,9 @@ export type WriteLogLimits = {
   readonly bytesMax: number;
   /** The share of the volume's free space that they may take. */
   readonly shareMax: number;
-  /** How much may wait in memory to be written. */
+  /** The limit of frames buffered in memory. */
   readonly waitingBytesMax: number;
-  /** How long the end of a piece waits for pending writes before the log is given up. */
+  /** Time for which the end of a segment waits for pending writes before the log is aborted. */
   readonly patienceMs: number;
 };
 
@@ -60,7 +61,7 @@ export class WriteLog {
     });
   }
 
-  /** Begins the log of a piece. */
+  /** Begins the log of a segment. */
   begin(): PieceLog {
     void this.request(async () => {
       const { bavail, bsize } = await statfs(this.#directory);
@@ -81,19 +82,19 @@ export class WriteLog {
     return result;
   }
 
-  /** The room for all logs together. */
+  /** The capacity of all logs together. */
   get bytesMax(): number {
     return this.#bytesMax;
   }
 
-  /** Counts `bytes` against the room, or gives them back if negative. Returns false if the limit is exceeded. */
+  /** Counts `bytes` against the capacity, or releases them if negative. Returns false if the limit is exceeded. */
   take(bytes: number): boolean {
     this.#bytes += bytes;
     return this.#bytes <= this.#bytesMax;
   }
 
   noteBroken(why: string): void {
-    this.#log.warn({ why }, "the log for recovery points takes no more: blocks are copied from the disks instead");
+    this.#log.warn({ why }, "the write log for recovery points was aborted: blocks are copied from the disks instead");
   }
 
   /** Resolves when its files are gone. */
@@ -102,7 +103,7 @@ export class WriteLog {
   }
 }
 
-/** The log of one piece. */
+/** The log of one segment. */
 export class PieceLog {
   readonly #path: string;
   readonly #room: WriteLog;
@@ -118,7 +119,7 @@ export class PieceLog {
     this.#room = room;
   }
 
-  /** Whether the log was given up, so that the piece has to be copied from the disks. */
+  /** True if the log was aborted, so that the segment has to be copied from the disks. */
   get isBroken(): boolean {
     return this.#isBroken;
   }
@@ -209,7 +210,7 @@ export class PieceLog {
     this.#file ??= await open(this.#path, "w", 0o600);
     const { bytesWritten } = await this.#file.writev(parts);
     if (bytesWritten < bytes) {
-      // A short write means that the volume is full, or nearly so; the next one says it.
+      // A short write means that the volume is full, or nearly so; the next one reports the error.
       await this.#file.writeFile(Buffer.concat(parts).subarray(bytesWritten));
     }
     return true;

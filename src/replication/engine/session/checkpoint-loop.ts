@@ -24,11 +24,9 @@ import { CheckpointPages } from "./checkpoint-pages.ts";
 
 const EPOCHS_IN_FLIGHT = 3;
 const CAPTURE_FAILURES_MAX = 3;
-/**
- * A stop that takes longer than this is taken to wait for a disk that hangs; see primary-stall.ts.
- */
+/** A stop that takes longer is assumed to be waiting for a hung disk; see primary-stall.ts. */
 const STOP_PATIENCE_MS = 5_000;
-/** How long to wait for the end of another stop of the guest. */
+/** Retry delay while another stop of the guest is in progress. */
 const BUSY_CHECKPOINT_MS = 2;
 const DUE_NOW_MS = 0.05;
 /** A guest that fell idle before its gap was over is checkpointed this much later at most. */
@@ -46,13 +44,13 @@ type Epoch = CapturedEpoch & {
 
 export type CheckpointEvents = {
   readonly onCaptured: (epoch: number, final: boolean) => void;
-  /** This session cannot go on; the guest can. */
+  /** The session has failed, but the guest is unaffected. */
   readonly onBroken: () => void;
   /** The guest cannot be checkpointed any more. `isBlocked`: QEMU has not stopped in time, and may still do so. */
   readonly onFailed: (why: string, isBlocked: boolean) => void;
   /**
-   * Whether the guest still has the devices that it had when the engine attached. It is asked when a checkpoint
-   * suggests a change; if there is one, that checkpoint is not shipped, because the standby could not load it.
+   * Checks that the guest's devices are unchanged since the engine attached. Called when a checkpoint suggests a
+   * change; if there is one, that checkpoint is not shipped, because the standby could not load it.
    */
   readonly keepsDevices: () => Promise<boolean>;
 };
@@ -173,7 +171,7 @@ export class CheckpointLoop {
 
   schedule(): void {
     if (!this.#mayCapture()) {
-      return; // The end of the capture, or the next acknowledgement, asks again.
+      return; // The end of the capture, or the next acknowledgement, reschedules.
     }
     const nowMs = monotonicMs();
     const { outputSinceMs } = this.#guest.shim.gate;
@@ -196,7 +194,7 @@ export class CheckpointLoop {
     if (this.#options.hasEnded() || !this.#isRunningEpochs || isBusy || this.#isStoppedForGood) {
       return false;
     }
-    // While an epoch leaves in pieces, another one would only repeat its pages.
+    // While an epoch is sent in chunks, another one would only repeat its pages.
     const isOneEnough = this.#throttled || (this.#sender.share !== undefined && this.#options.shipper.isUnderWay);
     return this.#finalWanted || this.#inFlight.length < (isOneEnough ? 1 : EPOCHS_IN_FLIGHT);
   }
@@ -207,7 +205,7 @@ export class CheckpointLoop {
       return;
     }
     if (checkpointer.isCapturing) {
-      this.#timer.arm(BUSY_CHECKPOINT_MS); // The previous session or the brake is stopping the guest.
+      this.#timer.arm(BUSY_CHECKPOINT_MS); // The previous session or the throttle is stopping the guest.
       return;
     }
     this.#captureDone = this.#takeCheckpoint(checkpointer);
@@ -250,7 +248,7 @@ export class CheckpointLoop {
       }
       this.#notePhases(phases, captured, { intervalMs, packetCount: this.#guest.shim.gate.countNewPackets() });
       if (this.#mayHaveOtherDevices(slot.state, stateBytes) && !(await this.#options.events.keepsDevices())) {
-        throw new Error("the guest has other devices than it began with");
+        throw new Error("the VM's devices have changed");
       }
       this.#isCapturing = false;
       this.#ship(captured, stateBytes, final);
@@ -262,7 +260,7 @@ export class CheckpointLoop {
     }
   }
 
-  /** Whether a checkpoint suggests that the devices have changed; always true for the first of a session. */
+  /** Checks whether a checkpoint suggests that the devices have changed; always true for the first of a session. */
   #mayHaveOtherDevices(state: Buffer, stateBytes: number): boolean {
     const lastSection = readLastSection(state, stateBytes);
     const { mappingsCount } = this.#guest.shim;
@@ -300,18 +298,18 @@ export class CheckpointLoop {
       this.#slots.expect(this.#lacking.size());
       this.#capture();
     } else if (!isStopped) {
-      this.#options.log.warn({ session: this.#options.session }, "the guest writes more than the standby takes");
+      this.#options.log.warn({ session: this.#options.session }, "the VM writes faster than the standby can receive");
       this.#options.events.onBroken();
     }
   }
 
   /**
-   * Captures the epoch while the guest stands still, so nothing here may wait or allocate more than it must. Returns no
+   * Captures the epoch while the guest is paused, so nothing here may wait or allocate more than it must. Returns no
    * epoch if copying its pages would take too long.
    */
   #copyOut(slot: Slot, final: boolean): readonly Epoch[] {
     if (this.#options.hasEnded()) {
-      return []; // The session ended while QEMU was stopping; its brake and the disks' epoch must stay as they are.
+      return []; // The session ended while QEMU was stopping; its throttle and the disks' epoch must stay as they are.
     }
     const { shim } = this.#guest;
     const stoppedAtMs = monotonicMs();
@@ -420,7 +418,7 @@ export class CheckpointLoop {
   #whenCaptureFailed(error: unknown, slot: Slot, copied: Epoch | undefined): void {
     this.#slots.giveBack(slot);
     if (copied !== undefined) {
-      // Its disk writes are in the stream under a number that will never be whole: only a new session can go on.
+      // Its disk writes are in the stream under an epoch that will never complete, so a new session is needed.
       this.#lacking.add(copied.runs);
       copied.ahead?.giveBack();
       this.#options.log.warn({ error, session: this.#options.session }, "a checkpoint failed after memory was copied");

@@ -54,7 +54,7 @@ export class CheckpointPages {
     this.#isLacking = true;
   }
 
-  /** What this epoch carries: what was just scanned and what an earlier attempt left behind. */
+  /** Collects the epoch's pages: those just scanned, and those left by an earlier attempt. */
   #takeLacking(runs: PageRuns): void {
     if (!this.#isLacking) {
       runs.copyFrom(this.#scanned);

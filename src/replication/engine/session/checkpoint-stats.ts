@@ -1,6 +1,4 @@
-/**
- * What an engine measures about its checkpoints, kept in fixed windows so that measuring costs nothing that grows.
- */
+/** Checkpoint statistics of an engine, in fixed-size windows so that their cost is bounded. */
 import { SampleWindow } from "../../../platform/telemetry/sample-window.ts";
 import { type RecordSample } from "./sample-log.ts";
 import { type CheckpointFigures, type CheckpointPhase, type DurationFigures } from "../../core/assignment.ts";

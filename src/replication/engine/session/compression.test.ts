@@ -6,11 +6,11 @@ const slowLink = (state: CompressionState): CompressionState => observeSent(stat
 const goodCompressor = { rawBytes: MIB, bytes: MIB / 4, ms: 3 };
 
 describe("compression of pages", () => {
-  test("a link that was not measured => as they are", () => {
+  test("a link that was not measured => uncompressed", () => {
     expect(planPages(startCompression(), MIB).compress).toBe(false);
   });
 
-  test("a fast link => as they are, and not even a trial", () => {
+  test("a fast link => uncompressed, and not even a trial", () => {
     const fast = observeSent(startCompression(), MIB, 1);
     expect(planPages(fast, MIB).compress).toBe(false);
   });

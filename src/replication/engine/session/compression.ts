@@ -1,8 +1,8 @@
 /**
- * Whether page data is worth compressing now. Pure.
+ * Adaptive compression of page data. Pure.
  *
  * Compression pays when the link is the bottleneck: an epoch of B bytes takes B / link to leave as it is, and B / compressor +
- * ratio * B / link compressed. On a fast link the first is smaller and the processor belongs to the guest. The compressor's
+ * ratio * B / link compressed. On a fast link the first is smaller and the CPU is left to the guest. The compressor's
  * speed and ratio are learnt from trials, a rare one while compression is off and the link seems slow, and each use while it
  * is on; so a guest whose pages do not compress turns it off again.
  */
@@ -52,7 +52,7 @@ export function observeCompressed(
   return planSwitch({ ...state, compressorRate, ratio, epochsSinceTrial: 0 });
 }
 
-/** What to do with the pages of this epoch: send them as they are, or compressed. */
+/** Decides whether to compress the pages of this epoch. */
 export function planPages(
   state: CompressionState,
   rawBytes: number,

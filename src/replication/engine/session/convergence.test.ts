@@ -1,7 +1,7 @@
 import { describe, expect, test } from "@jest/globals";
 import { observeSends, planEpochHold, planRest, planRound, type Round } from "./convergence.ts";
 
-/** 110 MiB/s, which an epoch may bring 10,000 pages of. */
+/** 110 MiB/s, with up to 10,000 pages per epoch. */
 const round: Round = {
   writesPerMs: 10,
   sendsPerMs: 28,
@@ -34,7 +34,7 @@ describe("after a round", () => {
     expect("slowdown" in planned ? planned.slowdown : 0).toBeCloseTo("slowdown" in plan ? plan.slowdown : 0);
   });
 
-  test("a guest that goes on elsewhere waits longer rather than for ever", () => {
+  test("a switchover accepts a longer pause rather than never finishing", () => {
     const rest = { wantedPages: 1_700, pagesMax: 10_000 };
     expect(planRound({ ...round, rest, leftPages: 9_000, beforePages: 9_000, slowdown: 0.5 })).toEqual({
       tag: "finish",
@@ -42,7 +42,7 @@ describe("after a round", () => {
   });
 });
 
-test("what may be left follows from how fast it is copied, and sent where the guest waits for that", () => {
+test("the remainder limit depends on the copy rate, and on the send rate if the guest waits for the transfer", () => {
   expect(planRest({ copiesPerMs: 250, sendsPerMs: 28 }, "protect")).toEqual({ wantedPages: 10_000, pagesMax: 17_500 });
   expect(planRest({ copiesPerMs: 250, sendsPerMs: 28 }, "move")).toEqual({ wantedPages: 1_680, pagesMax: 50_000 });
   expect(planRest({ copiesPerMs: 250, sendsPerMs: 28 }, "epoch")).toEqual({ wantedPages: 10_000, pagesMax: 50_000 });
@@ -53,28 +53,28 @@ describe("a guest whose epochs go to a standby that takes 20 pages a millisecond
   const free = { slowdown: 0, sendsPerMs: 20 };
   const large = { pageCount: 20_000, ranMs: 200 };
 
-  test("is let be as long as they are small, however fast it writes", () => {
+  test("is not throttled as long as they are small, however fast it writes", () => {
     expect(planEpochHold(free, { pageCount: 4_000, ranMs: 10 }, 0.9)).toBe(0);
   });
 
-  test("is held back when they are large and it writes more than that, within its limit", () => {
+  test("is throttled when they are large and it writes more than that, within its limit", () => {
     expect(planEpochHold(free, large, 0.95)).toBeCloseTo(0.88);
     expect(planEpochHold(free, large, 0.5)).toBe(0.5);
     expect(planEpochHold(free, { pageCount: 10_000, ranMs: 1_000 }, 0.5)).toBe(0);
   });
 
-  test("stays held back while it writes as much, and is let go when it does not", () => {
+  test("stays throttled while it writes as much, and is released when it writes less", () => {
     const held = { ...free, slowdown: 0.88 };
     expect(planEpochHold(held, { pageCount: 2_000, ranMs: 20 }, 0.95)).toBeCloseTo(0.88);
     expect(planEpochHold(held, { pageCount: 200, ranMs: 200 }, 0.95)).toBe(0);
   });
 
-  test("is known to have such a one by its large epochs alone", () => {
+  test("measures that rate only from large epochs", () => {
     expect(observeSends(20, 100, 5_000)).toBe(20);
     expect(observeSends(0, 10_000, 500)).toBe(20);
   });
 });
 
-test("a guest is not held back for ever because its epochs are too small to tell how fast the standby is", () => {
+test("a guest is not throttled for ever because its epochs are too small to tell how fast the standby is", () => {
   expect(planEpochHold({ slowdown: 0.2, sendsPerMs: 0 }, { pageCount: 100, ranMs: 20 }, 0.5)).toBe(0);
 });

@@ -1,46 +1,46 @@
 /**
- * Whether a copy of the guest's memory catches up with what the guest writes meanwhile, and what to do when it does not. Pure.
+ * Pre-copy convergence: decides whether a memory copy catches up with the guest's writes, and what to do if not. Pure.
  *
- * A copy goes in rounds: what the standby lacks is sent, and what was written meanwhile is what it lacks next. The last of it goes
- * with the first epoch, which is copied while the guest stands still, so it has to be little. Rounds shrink as long as the guest
- * writes less than the standby takes. A guest that writes more is slowed down for a share of its time, within its owner's limit
- * (`checkpoint.maxSlowdownPercent`); where that is not enough either, copying on is in vain, and it waits for calmer times.
+ * A copy proceeds in rounds, each sending the pages dirtied during the previous one. The remainder goes with the first
+ * epoch, which is copied while the guest is paused, so it must be small. Rounds shrink as long as the guest writes more
+ * slowly than the standby receives. A faster guest is throttled, up to `checkpoint.maxSlowdownPercent`. If that is not
+ * enough, the copy waits until the guest writes less.
  *
- * Rates are pages a millisecond, and the guest's is that of a guest that runs all the time.
+ * Rates are in pages per millisecond; the guest's is its unthrottled rate.
  */
 
 /** An epoch carries this many pages without a noticeable pause. */
 const ENOUGH_PAGES = 1_024;
 /** A round counts as progress only if it leaves at most this share of what the round before left. */
 const SHRINKS_TO = 0.8;
-/** A guest is slowed until it writes this share of what the standby takes, so each round shrinks to that share. */
+/** A guest is throttled until it writes at this fraction of the send rate, so each round shrinks by this factor. */
 const AIM = 0.6;
-/** If the guest writes more than this share of what the standby takes, the rounds shrink too slowly to be of use. */
+/** If the guest writes at more than this fraction of the send rate, the rounds shrink too slowly. */
 const HOPELESS_FROM = 0.8;
 /**
- * What can be sent within this time is sent, whatever the rates say: a round tells more than they do, above all on a host that is
- * short of processors for a moment, and it does not hold the guest back for long.
+ * A round that fits in this time is sent whatever the rates predict. It is a better measurement, especially on a host
+ * that is briefly short of CPU, and it does not throttle the guest for long.
  */
 const TRIAL_MS = 5_000;
 /** The slowdown grows by this step when a round does not shrink, because the guest writes more than was measured. */
 const STEP = 0.2;
-/** How long the first epoch should take to copy the pages that are left. */
+/** Target time for the first epoch to copy the remaining pages. */
 const REST_COPY_MS = 40;
-/** How long the first epoch may take to copy the pages that are left if the rounds no longer shrink. */
+/** The limit of that time if the rounds no longer shrink. */
 const REST_COPY_MS_LIMIT = 70;
 /**
  * Limits the pages left however fast the host copies, because the guest is not protected until the standby has them.
  */
 const REST_PAGES_MAX = 32_768;
-/** How long sending the last pages should take in a hand-over, during which the guest stands still. */
+/** Target time for sending the last pages in a switchover, during which the guest is paused. */
 const REST_SENT_MS = 60;
-/** How long sending the last pages may take in a hand-over. Even this pause is better than a boot at the other side. */
+/** The limit of that time. Even this pause is better than a boot on the other side. */
 const REST_SENT_MS_MAX = 10_000;
 /**
- * The longest copy in a pause. It blocks the engine, and after a longer one the standby would take the engine for lost.
+ * The longest copy in a pause. It blocks the engine, and after a longer one the standby would consider it lost.
  */
 const REST_COPY_MS_MAX = 200;
-/** How long any later epoch may copy. */
+/** Copy time limit of any later epoch. */
 const EPOCH_COPY_MS = 50;
 /** An epoch from this size on is one that the standby may not keep up with. */
 const LARGE_EPOCH_PAGES = 8_192;
@@ -54,11 +54,11 @@ type Limits = { readonly maxSlowdownPercent?: number | undefined };
 
 export type Rates = {
   readonly writesPerMs: number;
-  /** 0 while too little was sent to tell. That does not count as a slow standby: the copy goes on, with no slowdown. */
+  /** 0 while too little was sent to tell. That does not count as a slow standby: the copy continues, with no slowdown. */
   readonly sendsPerMs: number;
 };
 
-/** How many pages may be left for the first epoch. */
+/** Limits of the pages that are left for the first epoch. */
 export type Rest = {
   /** Up to this many pages the pause is not noticeable. */
   readonly wantedPages: number;
@@ -66,7 +66,7 @@ export type Rest = {
   readonly pagesMax: number;
 };
 
-/** What can be seen at the end of a round. */
+/** Measurements at the end of a round. */
 export type Round = Rates & {
   readonly leftPages: number;
   /** The pages that were left after the previous round; Infinity at the end of the first round. */
@@ -77,9 +77,9 @@ export type Round = Rates & {
 };
 
 export type RoundPlan =
-  /** What is left goes with the first epoch. */
+  /** The remainder goes with the first epoch. */
   | { readonly tag: "finish" }
-  /** Another round, in which the guest stands still for a share of its time. */
+  /** Another round, in which the guest is paused for a fraction of its time. */
   | { readonly tag: "round"; readonly slowdown: number }
   /** The copy does not converge, and waits for the guest to write less. */
   | { readonly tag: "wait" };
@@ -101,19 +101,19 @@ export function planRound(round: Round): RoundPlan {
   return { tag: "round", slowdown: Math.min(wanted, slowdownMax) };
 }
 
-/** Whether the guest writes too much for the standby even when it is slowed as far as allowed. */
+/** True if the guest writes too much for the standby even when it is slowed as far as allowed. */
 export const isHopeless = ({ writesPerMs, sendsPerMs }: Rates, slowdownMax: number): boolean =>
   sendsPerMs > 0 && writesPerMs * (1 - slowdownMax) > HOPELESS_FROM * sendsPerMs;
 
-/** Whether a round is worth a try though the guest seems to write too much. */
+/** True if a round is worth a try though the guest seems to write too much. */
 export const isSoonSent = (pageCount: number, { sendsPerMs }: Rates): boolean => pageCount <= sendsPerMs * TRIAL_MS;
 
 const planSlowdown = ({ writesPerMs, sendsPerMs }: Rates): number =>
   writesPerMs === 0 || sendsPerMs === 0 ? 0 : Math.max(0, 1 - (AIM * sendsPerMs) / writesPerMs);
 
 /**
- * What memory is copied for: to protect a guest; to move it, so that it goes on only once the standby has everything; or to have less
- * to copy in the pause of an epoch of a guest that is protected, and is to stay so.
+ * Purpose of a memory copy. `protect`: the initial copy. `move`: a switchover, in which the guest resumes only once the
+ * standby has everything. `epoch`: a copy ahead, which shortens the pause of a protected guest's epoch.
  */
 export type CopyPurpose = "protect" | "move" | "epoch";
 
@@ -135,18 +135,18 @@ export function planRest(
   };
 }
 
-/** How many pages an epoch may copy in its pause; more of them go ahead, while the guest runs (copy-ahead.ts). */
+/** The most pages that an epoch may copy in its pause; more of them go ahead, while the guest runs (copy-ahead.ts). */
 export const planEpochPagesMax = (copiesPerMs: number): number =>
   Math.max(LARGE_EPOCH_PAGES, Math.min(REST_PAGES_MAX, copiesPerMs * EPOCH_COPY_MS));
 
-/** How the standby keeps up with the epochs of a guest; `sendsPerMs` is 0 while nobody knows. */
+/** The current slowdown and the standby's receive rate; `sendsPerMs` is 0 while unknown. */
 export type EpochStrain = { readonly slowdown: number; readonly sendsPerMs: number };
 
 /** `ranMs` is how long the guest ran while it wrote these pages. */
 type CapturedPages = { readonly pageCount: number; readonly ranMs: number };
 
 /**
- * Returns the share of its time for which the guest is to stand still, at most `limit`. While a large epoch is sent
+ * Returns the share of its time for which the guest is to be paused, at most `limit`. While a large epoch is sent
  * the next grows larger, and so do the pauses. So the guest is slowed as in a first copy, until it writes less than the
  * standby takes.
  */

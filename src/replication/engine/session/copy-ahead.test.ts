@@ -5,7 +5,7 @@ import { CopyAhead } from "./copy-ahead.ts";
 
 const PAGES = 10_000;
 
-/** Of a guest that writes the same page between two scans, once. */
+/** Sets up a guest that rewrites one page between two scans, once. */
 function plan(failing?: "read" | "scan"): {
   readonly ahead: CopyAhead;
   readonly lacking: PageSet;
@@ -63,7 +63,7 @@ test("what is sent ahead belongs to its epoch, each time that it is sent", async
   expect(lacking.size()).toBe(1);
 });
 
-test("what was sent ahead of an epoch that the standby never got is lacking", async () => {
+test("pages sent ahead of an epoch that the standby never got are marked as missing", async () => {
   const { ahead, lacking } = plan();
   await ahead.run();
   ahead.giveBack();

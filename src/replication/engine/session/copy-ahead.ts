@@ -1,10 +1,10 @@
 /**
- * Pages of an epoch that go to the standby before the guest stands still for it.
+ * Copy-ahead: sends pages of an epoch to the standby before the guest is paused for it.
  *
  * If a guest has written so much that copying it would make a long pause, the stop that finds this copies nothing.
  * Those pages are sent while the guest runs on, in rounds as in a first copy, and the next stop copies the rest. The
  * standby stages all of them under the same epoch, in the order in which they came, and applies none before the epoch
- * is whole.
+ * is complete.
  */
 import { PageRuns, PageSet } from "../../../platform/memory/page-runs.ts";
 import { encodePages, encodeZeroPages, type FrameParts, payloadBytesOf, type RunTable } from "../../core/frames.ts";
@@ -19,7 +19,7 @@ export type CopyAheadOptions = {
   readonly lacking: PageSet;
   readonly guest: CopiedGuest;
   readonly slowdownMax: () => number;
-  /** Is told of all that is sent, one page after another; without data they are zeros. */
+  /** Called with all pages that are sent. Without `data` they are zero pages. */
   readonly onSent?: ((runs: RunTable, data?: Uint8Array) => void) | undefined;
 };
 
@@ -45,7 +45,7 @@ export class CopyAhead implements PageStream {
     return { isCopied, isStopped: this.#isStopped };
   }
 
-  /** Stops the copy and marks the sent pages as lacking again, because the epoch will not reach the standby. */
+  /** Stops the copy and marks the sent pages as missing again, because the epoch will not reach the standby. */
   giveBack(): void {
     this.#isStopped = true;
     this.#copy.stop();

@@ -1,9 +1,9 @@
 /**
- * Keeps the device states of a session at the standby. Each is built from the one before it in the stream, in buffers
+ * Device state buffers of a standby's session. Each is built from the one before it in the stream, in buffers
  * that are reused.
  *
  * A state is 0.1 to 0.5 MiB and comes up to two hundred times a second; fresh memory for each would keep the garbage
- * collector busy. A state is its owner's alone until it is given back.
+ * collector busy. A state is its owner's alone until it is released.
  */
 import { STATE_MASK_BYTES, type StateDelta, WIRE_BLOCK_BYTES } from "../../core/frames.ts";
 
@@ -14,7 +14,7 @@ export class DeviceStates {
   #newest: Uint8Array | undefined;
   #spare: Uint8Array[] = [];
 
-  /** Returns a copy of a state that was sent whole, and makes it the base of the next delta. */
+  /** Returns a copy of a state that was sent in full, and makes it the base of the next delta. */
   take(bytes: number, data: Uint8Array): Uint8Array {
     const state = this.#allocate(bytes);
     state.set(data);
@@ -22,13 +22,13 @@ export class DeviceStates {
     return state;
   }
 
-  /** The newest state with what `delta` changes. Throws when there is none of that length. */
+  /** Applies `delta` to a copy of the newest state. Throws when there is none of that length. */
   derive({ rawBytes, masks, data }: StateDelta): Uint8Array {
     const before = this.#newest;
     if (before?.length !== rawBytes) {
       const found = before === undefined ? "none" : `${before.length} bytes`;
       throw new Error(
-        `a change of ${rawBytes} bytes of device state, but here is ${found}: both sides must run the same release`,
+        `received a delta for ${rawBytes} bytes of device state, but the base is ${found}: both replicas must run the same release`,
       );
     }
     const state = this.#allocate(rawBytes);

@@ -35,7 +35,7 @@ export class DiskHashSender {
     const { disks, connection } = this.#options;
     const target = disks[disk];
     if (target === undefined) {
-      throw new Error(`hashes wanted of disk ${disk}, which this side does not have`);
+      throw new Error(`hashes requested for disk ${disk}, which this replica does not have`);
     }
     await target.settle();
     const count = Math.ceil(target.bytes / GRANULE_BYTES);

@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { PageRuns } from "../../../platform/memory/page-runs.ts";
 import { splitRuns } from "./epoch-frames.ts";
 
-test("an epoch of any size leaves in frames of so many pages at most, every page once and in order", () => {
+test("an epoch of any size is split into bounded frames, with every page once and in order", () => {
   const runs = new PageRuns();
   runs.add(10, 3);
   runs.add(20, 9);

@@ -1,4 +1,4 @@
-/** The memory of an epoch as frames of a size that both sides allow. Pure. */
+/** Encoding of an epoch's memory into frames of a size that both sides allow. Pure. */
 import { countSetBits } from "../../../lib/bits.ts";
 import { type PageRuns } from "../../../platform/memory/page-runs.ts";
 import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
@@ -11,11 +11,11 @@ import {
 } from "../../core/frames.ts";
 import { type DeltaBuffer } from "./sent-pages.ts";
 
-/** Pages that go whole, and their content one after the other. */
+/** Pages that are sent in full, and their concatenated content. */
 export type WholePages = { readonly whole: PageRuns; readonly pages: Buffer };
 
 /**
- * Whether an epoch has more pages than should queue for a connection, or than it can take. That happens when a large
+ * True if an epoch has more pages than should queue for a connection, or than it can take. That happens when a large
  * guest writes all over its memory.
  */
 export const isHuge = (pages: PageRuns): boolean => pages.pageCount > 2 * PAGES_PER_FRAME_MAX;

@@ -1,7 +1,7 @@
 /**
- * Sends captured epochs to the standby in order, while the guest runs on. Pages of which the standby has an older
- * version go as deltas. An epoch is compressed if the link is the bottleneck, and leaves in pieces if the guest's share
- * of the links requires it.
+ * Epoch shipper: sends captured epochs to the standby in order while the guest runs. Pages of which the standby has an
+ * older version are sent as deltas. An epoch is compressed if the link is the bottleneck, and sent in chunks if the
+ * guest's bandwidth share requires it.
  */
 import { promisify } from "node:util";
 import { constants, zstdCompress } from "node:zlib";
@@ -43,7 +43,7 @@ export type CapturedEpoch = {
 
 type ShipOrder = { readonly epoch: CapturedEpoch; readonly stateBytes: number };
 
-/** How many frames of an epoch have gone out already, and since when. */
+/** The number of an epoch's frames that are already sent, and the start time. */
 type Sent = { readonly startedMs: number; readonly sentCount: number };
 
 export class EpochShipper {
@@ -54,7 +54,7 @@ export class EpochShipper {
   readonly #sentState = new SentState();
   #compression = startCompression();
   #newest = 0;
-  /** Set while an epoch is compressed, or leaves in pieces: later ones queue behind it, for epochs leave in order. */
+  /** Set while an epoch is being compressed or sent in chunks. Later epochs queue behind it to stay in order. */
   #shipping: Promise<void> | undefined;
 
   /** `onIdle` is called when the last queued epoch has been handed to the sender. */
@@ -64,7 +64,7 @@ export class EpochShipper {
     this.#onIdle = onIdle;
   }
 
-  /** An epoch has not left whole yet. */
+  /** True while an epoch is not completely sent. */
   get isUnderWay(): boolean {
     return this.#shipping !== undefined;
   }
@@ -103,13 +103,13 @@ export class EpochShipper {
       : Math.min(PAGES_PER_FRAME_MAX, Math.ceil(pieceBytes / PAGE_BYTES));
   }
 
-  /** Sorts an epoch's pages into deltas, where the standby has an older version, and pages that go whole. */
+  /** Sorts an epoch's pages into deltas, where the standby has an older version, and full pages. */
   #sortPages({ runs, slot }: CapturedEpoch): void {
     if (runs.pageCount <= PAGES_PER_FRAME_MAX) {
       this.#sentPages.sort(runs, slot.pages, slot.deltas, slot.whole);
       return;
     }
-    // A guest that wrote all over its memory: comparing would be in vain.
+    // A guest that wrote all over its memory: comparing would not pay off.
     this.#sentPages.forget();
     slot.deltas.clear(0);
     slot.whole.copyFrom(runs);

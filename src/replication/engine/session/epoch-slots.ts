@@ -1,7 +1,7 @@
 /**
  * Reusable buffers for the epochs of a session, each in use from the copy in the pause until the acknowledgement.
  *
- * A buffer is ready before the guest stands still. Memory that this process touches for the first time costs the kernel
+ * A buffer is ready before the guest is paused. Memory that this process touches for the first time costs the kernel
  * a page fault and a page of zeros, and a copy into it takes three times as long. How much an epoch will need is
  * guessed from those before it.
  */
@@ -30,7 +30,7 @@ export class EpochSlots {
   /** The expected size of the next epoch's pages. */
   #neededBytes = 0;
 
-  /** Notes that the next epoch probably has `pageCount` pages. */
+  /** Records that the next epoch probably has `pageCount` pages. */
   expect(pageCount: number): void {
     this.#neededBytes = Math.max(pageCount * PAGE_BYTES, this.#neededBytes * FORGETTING);
   }
@@ -57,7 +57,7 @@ export class EpochSlots {
   }
 }
 
-/** Makes room for an epoch that has more pages than anybody expected. */
+/** Grows the slot for an epoch that has more pages than expected. */
 export function reservePages(slot: Slot, pageCount: number): void {
   if (slot.pages.length < pageCount * PAGE_BYTES) {
     slot.pages = Buffer.allocUnsafeSlow(pageCount * PAGE_BYTES);

@@ -1,4 +1,4 @@
-/** Holds a guest back whose epochs grow faster than the standby takes them (convergence.ts). */
+/** Epoch throttle: slows a guest whose epochs grow faster than the standby receives them (convergence.ts). */
 import { type EpochStrain, observeSends, planEpochHold } from "./convergence.ts";
 import { type GuestThrottle } from "./guest-throttle.ts";
 
@@ -9,7 +9,7 @@ export class EpochThrottle {
   readonly #slowdownMax: () => number;
   #sendsPerMs = 0;
   #resumedAtMs = 0;
-  /** The brake's `stoodMs` at `#resumedAtMs`. */
+  /** The throttle's `stoodMs` at `#resumedAtMs`. */
   #stoodMs = 0;
   #acknowledgedAtMs = 0;
 
@@ -23,7 +23,7 @@ export class EpochThrottle {
     this.#sendsPerMs = sendsPerMs;
   }
 
-  /** The guest goes on after a checkpoint. */
+  /** Call when the guest resumes after a checkpoint. */
   noteResumed(atMs: number): void {
     this.#resumedAtMs = atMs;
     this.#stoodMs = this.#brake.stoodMs;

@@ -1,6 +1,5 @@
 /**
- * A first copy from one process to another, over the frames of the protocol: memory is equal in the end, and nobody is kept
- * waiting.
+ * Tests of an initial copy between two processes over the real frames: the memory ends up equal, and neither side blocks.
  */
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { readdirSync, readlinkSync, statSync } from "node:fs";

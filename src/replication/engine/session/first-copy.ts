@@ -1,9 +1,10 @@
 /**
- * What a standby gets before the first epoch: the guest's memory and disks, copied while the guest runs, at the pace that its owner
- * allows.
+ * Initial copy: sends the guest's memory and disks to a standby before the first epoch, while the guest runs and within
+ * the configured rate limit.
  *
- * Memory goes out in rounds (ram-copy.ts), disks granule by granule (disk-copy.ts), both as frames of epoch 0. What the guest changes
- * meanwhile is in a later round or, for disks, in the stream of its writes; the rest is left in `lacking` for the first epoch.
+ * Memory is sent in rounds (ram-copy.ts) and disks by granule (disk-copy.ts), both as frames of epoch 0. Concurrent
+ * changes go into a later round or, for disks, into the write stream. The remainder is left in `lacking` for the first
+ * epoch.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { PageRuns, type PageSet, subtract } from "../../../platform/memory/page-runs.ts";
@@ -48,10 +49,10 @@ export type FirstCopyOptions = {
   readonly session: string;
   readonly guest: Guest;
   readonly disks: PrimaryDisks;
-  /** Where the guest's disk writes go from the beginning of the copy on. */
+  /** Destination of the guest's disk writes from the start of the copy. */
   readonly stream: DiskStream;
   readonly sender: FrameSender;
-  /** Pages the standby lacks; what is left in it at the end belongs to the first epoch. */
+  /** Pages that the standby is missing. Those left at the end belong to the first epoch. */
   readonly lacking: PageSet;
   readonly contract: () => CheckpointContract;
   readonly brake: CopiedGuest;
@@ -104,14 +105,14 @@ export class FirstCopy implements PageStream, DiskCopies {
       const seconds = Math.round(monotonicMs() - startedAtMs) / 1000;
       log.info(
         { session, seconds, ram: ram.tag, disks: basis, mib: Math.round(this.#copiedBytes / 2 ** 20) },
-        "copied what the standby lacked",
+        "copied the missing data to the standby",
       );
       onCopied();
     }
   }
 
   /**
-   * Copies the memory of a guest in HighAvailability, while it runs and its disk writes go on as before. The epochs
+   * Copies the memory of a guest in HighAvailability, while it runs and its disk writes continue as before. The epochs
    * that follow are checkpoints.
    */
   async copyMemory(): Promise<void> {
@@ -125,34 +126,34 @@ export class FirstCopy implements PageStream, DiskCopies {
     this.#isCopyingMemory = false;
     if (!this.#ended) {
       const { session, log, onCopied } = this.#options;
-      log.info({ session, ms: Math.round(monotonicMs() - startedAtMs) }, "copied the guest's memory");
+      log.info({ session, ms: Math.round(monotonicMs() - startedAtMs) }, "copied the VM's memory");
       onCopied();
     }
   }
 
-  /** Whether memory is being copied in a session of HighAvailability, beside the guest's disk writes. */
+  /** True while a HighAvailability session copies memory alongside the guest's disk writes. */
   get isCopyingMemory(): boolean {
     return this.#isCopyingMemory;
   }
 
-  /** What the standby lacks yet, as far as anybody knows. */
+  /** The known number of bytes that remain to be copied. */
   get leftBytes(): number {
     const leftPages = this.#ramCopy?.leftPages ?? this.#options.lacking.size();
     return leftPages * PAGE_BYTES + this.#options.disks.leftBytes;
   }
 
-  /** How fast memory was read and sent, in pages a millisecond; 0 while unknown. */
+  /** The memory read and send rates, in pages a millisecond; 0 while unknown. */
   get rates(): { readonly copiesPerMs: number; readonly sendsPerMs: number } {
     const { copiesPerMs = 0, sendsPerMs = 0 } = this.#ramCopy ?? {};
     return { copiesPerMs, sendsPerMs };
   }
 
-  /** How fast the guest writes and the standby takes pages during the copy; undefined until that is measured. */
+  /** The guest's write rate and the send rate during the copy; undefined until measured. */
   get strain(): CopyStrain | undefined {
     return this.#ramCopy?.strain;
   }
 
-  /** Takes the standby's frames with disk hashes, and ignores others. */
+  /** Receives the standby's frames with disk hashes, and ignores others. */
   take(frame: Frame): void {
     if (frame.tag === "diskHashes") {
       const { disk, firstGranule, hashes } = frame;
@@ -218,12 +219,12 @@ export class FirstCopy implements PageStream, DiskCopies {
     }
   }
 
-  /** Only memory the guest has ever touched is read and sent; the rest is told to be zero. */
+  /** Only memory the guest has ever touched is read and sent; the rest is sent as zero runs. */
   async #beginWholeCopy(): Promise<void> {
     const { guest, lacking, onCounted } = this.#options;
     const { memory } = guest;
     const isOver = (): boolean => this.#ended;
-    lacking.addRun(0, memory.pageCount); // All pages count as lacking until the populated ones are listed.
+    missing.addRun(0, memory.pageCount); // All pages count as lacking until the populated ones are listed.
     await memory.startTrackingInTurns();
     if (isOver()) {
       return;
@@ -271,7 +272,7 @@ export class FirstCopy implements PageStream, DiskCopies {
     });
   }
 
-  // What is copied, and how fast.
+  // Sending and rate limiting.
 
   get backlogBytes(): number {
     return this.#options.sender.backlogBytes;

@@ -6,7 +6,7 @@ import { FrameSender } from "./frame-sender.ts";
 
 const MIB = 2 ** 20;
 
-/** A link that takes nothing for as long as the test lasts. */
+/** A link that never drains. */
 const createSender = (backlogBytes: number, share?: number): FrameSender => {
   const link = { backlogBytes, drained: () => new Promise<void>(() => undefined), send: () => true };
   return new FrameSender(link as unknown as FrameConnection<Frame>, new Figures(), share);
@@ -17,7 +17,7 @@ const settles = (room: Promise<void> | undefined): Promise<boolean> =>
     ? Promise.resolve(true)
     : Promise.race([room.then(() => true), new Promise<boolean>((resolve) => setTimeout(resolve, 60, false))]);
 
-test("the guest's writes wait for a link that is behind, but not when the guest stands still until they have ended", async () => {
+test("the guest's writes wait for a congested link, but not while a stop of the guest waits for them", async () => {
   const sender = createSender(16 * MIB);
   let isStopping = false;
   const room = sender.writeRoom(() => isStopping);
@@ -35,7 +35,7 @@ test("nor do they wait for the guest's share of the links then", async () => {
   expect(sender.writeRoom(() => true)).toBeUndefined();
 });
 
-test("a backlog that the connection would not bear much longer holds up a stop, too", async () => {
+test("a backlog near the connection's limit delays a stop, too", async () => {
   const sender = createSender(200 * MIB);
   expect(await settles(sender.writeRoom(() => true))).toBe(false);
 });

@@ -1,6 +1,6 @@
 /**
- * Everything a session sends to its standby, over whichever link it has: within the guest's share of the links (link-pace.ts), and
- * kept until it was acknowledged, to be sent again on another link (sent-frames.ts).
+ * Frame sender of a session. It paces all traffic to the guest's bandwidth share (link-pace.ts), and retains frames
+ * until they are acknowledged so that they can be resent on another link (sent-frames.ts).
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type FrameConnection } from "../../../platform/net/frame-connection.ts";
@@ -19,7 +19,7 @@ import {
 } from "./link-pace.ts";
 import { SentFrames } from "./sent-frames.ts";
 
-/** How often a wait for the share checks whether it can end early. */
+/** Interval at which a wait for the share checks whether it can end early. */
 const SHARE_LOOK_MS = 20;
 const BACKLOG_BYTES_MAX = 1024 * 1024;
 /**
@@ -61,7 +61,7 @@ export class FrameSender {
     }
   }
 
-  /** Nothing waits for the share from now on: the guest stands still until it is handed over. */
+  /** Disables pacing, because the guest is paused until the switchover completes. */
   hurry(): void {
     this.#isUrgent = true;
   }
@@ -95,7 +95,7 @@ export class FrameSender {
     this.#sentFrames.acknowledge(throughEpoch);
   }
 
-  /** The link is lost; the standby holds all before epoch `from`, and gets the rest on another one. */
+  /** Continues on another link. The standby has everything before epoch `from`; the rest is resent. */
   resume(connection: FrameConnection<Frame>, from: number): void {
     this.#connection = connection;
     for (const { parts } of this.#sentFrames.sendAgain(connection, from)) {
@@ -103,7 +103,7 @@ export class FrameSender {
     }
   }
 
-  /** Since when the standby owes an answer to the oldest epoch, however long that took to send. */
+  /** The time since which the oldest acknowledgement has been outstanding, excluding the time to send its epoch. */
   get waitsSinceMs(): number {
     return this.#sentFrames.waitsSinceMs(this.#connection);
   }
@@ -112,15 +112,14 @@ export class FrameSender {
     return this.#hasEnded ? 0 : this.#connection.backlogBytes;
   }
 
-  /** Returns a promise while bulk data has to wait; undefined if there is room. */
+  /** Returns a promise while bulk data has to wait; otherwise undefined. */
   room(): Promise<void> | undefined {
     return this.#roomFrom(() => this.#pace.nextAtMs);
   }
 
   /**
-   * Returns a promise while the guest's disk writes and flushes have to wait. They wait neither for the share nor for
-   * the link while `mustEnd` returns true: the guest is being stopped then, and stands still until QEMU has the last
-   * answer.
+   * Returns a promise while the guest's disk writes and flushes have to wait. They wait for neither the share nor the
+   * link while `mustEnd` returns true, because the guest is then paused until QEMU has the last reply.
    */
   writeRoom(mustEnd: () => boolean): Promise<void> | undefined {
     if (mustEnd() && this.backlogBytes <= STOP_BACKLOG_BYTES_MAX) {
@@ -130,7 +129,7 @@ export class FrameSender {
     return room === undefined ? undefined : this.#awaitRoomOrStop(room);
   }
 
-  /** Wakes all waiting disk writes so that they ask for room again, because the guest is being stopped. */
+  /** Wakes all waiting disk writes so that they recheck the backpressure, because the guest is being stopped. */
   wakeWrites(): void {
     for (const wake of this.#waitingWrites) {
       wake();
@@ -146,22 +145,21 @@ export class FrameSender {
     this.#writePace = noteSent(this.#writePace, bytes, share, monotonicMs());
   }
 
-  /** When the share allows more. */
+  /** The time at which the share allows the next send. */
   get freeAtMs(): number {
     return this.#pace.nextAtMs;
   }
 
-  /** Whether `bytes` may leave in one go. */
   mayLeaveAtOnce(bytes: number): boolean {
     return this.#share === undefined || this.#isUrgent || isWithinShare(this.#pace, bytes, this.#share, monotonicMs());
   }
 
-  /** How much of an epoch leaves at a time; undefined: as much as a frame holds. */
+  /** The chunk size for an epoch; undefined means the maximum frame size. */
   get pieceBytes(): number | undefined {
     return this.#share === undefined ? undefined : pieceBytesOf(this.#share);
   }
 
-  /** Sends an epoch in pieces, as fast as the share of the links allows and the connection drains. */
+  /** Sends an epoch in chunks, as fast as the share of the links allows and the connection drains. */
   async sendPieces(epoch: number, frames: readonly FrameParts[], startedAtMs: number): Promise<void> {
     const totalBytes = frames.reduce((sum, parts) => sum + payloadBytesOf(parts), 0);
     let sentBytes = 0;
@@ -174,7 +172,7 @@ export class FrameSender {
     }
   }
 
-  /** The guest wants more of the links than it has, or did a moment ago. */
+  /** True if the guest has recently been throttled to its share. */
   get isLimitedToShare(): boolean {
     return isLimitedToShare(this.#use, monotonicMs());
   }

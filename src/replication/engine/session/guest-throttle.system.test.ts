@@ -6,7 +6,7 @@ import { GuestThrottle } from "./guest-throttle.ts";
 
 type Capture = Checkpointer["capture"];
 
-/** A QEMU that stops its guest at once, and tells what was asked of it. */
+/** A fake QEMU that stops its guest immediately and records its requests. */
 class PlayedQemu {
   readonly holds: number[] = [];
   readonly failures: Error[] = [];
@@ -46,7 +46,7 @@ afterEach(() => {
   jest.restoreAllMocks();
 });
 
-test("it waits for a checkpoint that is under way, and libvirt hears of no stop", async () => {
+test("it waits for a checkpoint that is under way, and libvirt sees no stop", async () => {
   const qemu = new PlayedQemu();
   qemu.checkpointer.isCapturing = true;
   const drained = new GuestThrottle(qemu, silentLog).drainDisks();
@@ -57,7 +57,7 @@ test("it waits for a checkpoint that is under way, and libvirt hears of no stop"
   expect([qemu.holds, qemu.wasLoud, qemu.isQuiet]).toEqual([[0], false, false]);
 });
 
-test("a stop that fails for once is repeated, one that a disk does not let happen ends the copy", async () => {
+test("a stop that fails once is retried, and one that a disk blocks ends the copy", async () => {
   const qemu = new PlayedQemu();
   const brake = new GuestThrottle(qemu, silentLog);
   qemu.failures.push(broken, broken);
@@ -83,7 +83,7 @@ test("disks are written out before the guest is stopped for them, until that is 
   expect(qemu.holds).toEqual([0]);
 });
 
-test("a guest that is held back stands still in short stops, between which its disks are drained, until it is let go", async () => {
+test("a throttled guest is paused in short stops, between which its disks are drained, until the throttling ends", async () => {
   const qemu = new PlayedQemu();
   const stops: number[] = [];
   const brake = new GuestThrottle(qemu, silentLog, { onStopped: (ms) => stops.push(ms) });

@@ -1,13 +1,14 @@
 /**
- * Stops a guest for moments while it is copied: once so that its disks have answered, or again and again so that it writes less.
+ * Guest throttle: pauses a guest briefly during a memory copy, either once to drain its disk requests, or repeatedly so
+ * that it writes less.
  *
- * Disks: a read with O_DIRECT fills a page that the kernel looked up when the read began. A scan that comes between the two finds the
- * page written, protects it again and never hears of what the disk brings. So what a scan has found may be read only once all that
- * was asked of the disks before it has been answered. QEMU waits for that whenever it stops a guest (Checkpointer). The scan itself
- * may run beside the guest, so that its time is no part of the stop; epochs are scanned in theirs.
+ * Draining: an O_DIRECT read fills a page that the kernel looked up when the read began. A scan in between finds the
+ * page dirty, write-protects it again, and misses the data from the disk. So scanned pages may be read only after all
+ * earlier disk requests have completed, which QEMU waits for whenever it stops a guest (Checkpointer). The scan itself
+ * can run while the guest does; epochs are scanned during their own stop.
  *
- * Slowing down: nothing in QEMU does that outside of a migration, and the control group of a pod belongs to Kubernetes. A stop works
- * everywhere, and ends with this process. A guest that is slowed down stands still for HOLD_MS at a time.
+ * Throttling: QEMU throttles only during a migration, and a pod's cgroup belongs to Kubernetes. A stop works
+ * everywhere, and ends with this process. A throttled guest is paused for HOLD_MS at a time.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../lib/assert.ts";
@@ -16,14 +17,14 @@ import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { type Log } from "../../../platform/telemetry/log.ts";
 
 const HOLD_MS = 30;
-/** A stop that takes longer than this is taken to wait for a disk that hangs. */
+/** A stop that takes longer is assumed to be waiting for a hung disk. */
 const STOP_PATIENCE_MS = 5_000;
 const BUSY_LOOK_MS = 2;
 /** The guest is stopped once a sync of the host's disks has taken less than this. */
 const SHORT_SYNC_MS = 10;
 /** The guest is stopped after this many syncs at the latest, because it keeps writing meanwhile. */
 const SYNCS_MAX = 4;
-/** A stop may fail for a reason that passes, such as a guest that starts anew. */
+/** A stop may fail for a transient reason, such as a guest reset. */
 const FAILURES_MAX = 3;
 
 export type StoppedGuest = {
@@ -36,7 +37,7 @@ export type ThrottleOptions = {
   readonly syncDisks?: () => Promise<void>;
   /** The guest is being stopped, and QEMU waits for its disks; see {@link GuestThrottle.isStopping}. */
   readonly onStopping?: () => void;
-  /** Called when the guest goes on, with how long it stood still. */
+  /** Called when the guest resumes, with the duration of the pause. */
   readonly onStopped?: (ms: number) => void;
 };
 
@@ -58,7 +59,7 @@ export class GuestThrottle {
     this.#options = options;
   }
 
-  /** How long this brake has stopped the guest in total. */
+  /** Total time for which this throttle has paused the guest. */
   get stoodMs(): number {
     return this.#stoodMs + (this.#stoppedAtMs === undefined ? 0 : monotonicMs() - this.#stoppedAtMs);
   }
@@ -72,15 +73,15 @@ export class GuestThrottle {
     return this.#slowdown;
   }
 
-  /** Resolves when everything is answered that the guest had asked of its disks; throws StopTimedOut when that takes too long. */
+  /** Resolves when all pending disk requests of the guest have completed. Throws StopTimedOut if that takes too long. */
   async drainDisks(): Promise<void> {
     await this.syncDisks();
     await this.#stop(0);
   }
 
   /**
-   * QEMU flushes the disks at each stop. What the host has kept in its page cache until then would take a guest that boots or loads
-   * a database 0.1 s and more, so it is written out while the guest runs. A disk that hangs is found by the stop.
+   * QEMU flushes the disks at each stop. For a guest that boots or loads a database, flushing the host's page cache
+   * would take 0.1 s or more, so it is done beforehand while the guest runs. A hung disk is detected by the stop.
    */
   async syncDisks(): Promise<void> {
     for (let count = 0; count < SYNCS_MAX; count += 1) {
@@ -93,7 +94,7 @@ export class GuestThrottle {
     }
   }
 
-  /** From now on the guest stands still for this share of its time; 0 lets it run. */
+  /** Sets the fraction of time for which the guest is paused; 0 disables throttling. */
   hold(share: number): void {
     this.#slowdown = share;
     if (share > 0 && !this.#isHolding) {
@@ -111,13 +112,13 @@ export class GuestThrottle {
     } catch (error) {
       // The copy meets the same error at its own next stop.
       this.#slowdown = 0;
-      this.#log.warn({ error }, "the guest cannot be slowed down");
+      this.#log.warn({ error }, "cannot throttle the VM");
     } finally {
       this.#isHolding = false;
     }
   }
 
-  /** Stops the guest after all earlier stops have ended, and returns how long it stood still. */
+  /** Stops the guest after all earlier stops have ended, and returns how long it was paused. */
   #stop(holdMs: number): Promise<number> {
     const stopped = this.#last.then(() => this.#stopNow(holdMs));
     this.#last = stopped.catch(() => undefined);
@@ -138,14 +139,14 @@ export class GuestThrottle {
     }
   }
 
-  /** A checkpoint of the session before may still be under way. */
+  /** A checkpoint of the previous session may still be under way. */
   async #awaitOthers(): Promise<void> {
     const untilMs = monotonicMs() + STOP_PATIENCE_MS;
     while (this.#guest.checkpointer?.isCapturing === true) {
       if (monotonicMs() > untilMs) {
         throw new CheckpointFailure(
           { code: "StopTimedOut", afterMs: STOP_PATIENCE_MS },
-          "QEMU has not ended the checkpoint before; a disk or a mirror's target hangs: look at the disk",
+          "QEMU has not finished the previous checkpoint; a disk or a mirror's target hangs: check the disk",
         );
       }
       await sleep(BUSY_LOOK_MS);

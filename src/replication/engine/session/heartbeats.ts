@@ -1,7 +1,7 @@
 /**
- * Heartbeats on every link of an engine: sends them and notices where the peer is silent, by the rules of liveness.ts.
+ * Engine heartbeats: sends them on every link and detects a silent peer, by the rules of liveness.ts.
  *
- * While we read nothing from a link its silence proves nothing, and neither does any silence while this process stood still.
+ * Silence does not count while a link is not being read, or while this process was stalled.
  */
 import {
   addLink,
@@ -26,11 +26,11 @@ export type HeartbeatLimits = { readonly heartbeatMs: number; readonly silenceMs
 export type HeartbeatsOptions = {
   readonly time: ProcessTime;
   readonly send: (link: string, heartbeat: Heartbeat) => void;
-  /** Called when the peer was silent on a link for too long: the link is to be given up. */
+  /** Called when the peer was silent on a link for too long: the link must be closed. */
   readonly onSilent: (link: string) => void;
-  /** Called with a time after which the peer was certainly there. */
+  /** Called with a time after which the peer is known to have been alive. */
   readonly onEchoed: (sinceMs: number) => void;
-  /** Called once a heartbeat interval for as long as the peer is heard. */
+  /** Called once per heartbeat interval while the peer is alive. */
   readonly onHeard: () => void;
 };
 
@@ -57,7 +57,7 @@ export class Heartbeats {
     return this.#options.time.nowMs();
   }
 
-  /** Sets the limits; with the first ones heartbeats begin. */
+  /** Sets the limits. The first call starts the heartbeats. */
   setLimits(limits: HeartbeatLimits): void {
     const isSame = this.#stopTicking !== undefined && limits.heartbeatMs === this.#limits.heartbeatMs;
     this.#limits = limits;
@@ -84,7 +84,7 @@ export class Heartbeats {
     this.#liveness = noteHeard(this.#liveness, link, this.#heardAtMs);
   }
 
-  /** How long ago anything came in, also on a link that is lost by now. */
+  /** Time since anything was received, even on a link that is now lost. */
   get heardForMs(): number {
     return this.#nowMs - this.#heardAtMs;
   }
@@ -135,7 +135,7 @@ export class Heartbeats {
     const lateMs = nowMs - this.#tickedAtMs - 1.5 * heartbeatMs;
     this.#tickedAtMs = nowMs;
     if (lateMs > 0) {
-      // This process stood still (an overloaded host, a debugger): that is no silence of the peer's.
+      // This process was stalled (an overloaded host, a debugger), which does not count as silence of the peer.
       this.#liveness = excuse(this.#liveness, lateMs);
     }
     if (Object.values(this.#liveness).some(({ heardAtMs }) => nowMs - heardAtMs <= 1.5 * heartbeatMs)) {
@@ -157,7 +157,7 @@ export class Heartbeats {
     this.#stopSilenceTimer();
     this.#stopSilenceTimer = this.#options.time.afterReading(Math.ceil(atMs - this.#nowMs), () => {
       const nowMs = this.#nowMs;
-      // If this process stood still, the next tick excuses that time.
+      // If this process was stalled, the next tick discounts that time.
       if (nowMs - atMs < this.#limits.heartbeatMs / 2) {
         this.#step(nowMs, { heartbeatMs: Infinity, silenceMs: this.#limits.silenceMs });
       }

@@ -1,6 +1,6 @@
 /**
- * Guests that claim 256 GiB, of which next to nothing was touched: the first copy of one gives others a turn after each small
- * piece of work, on both sides. Pieces are counted, not time.
+ * Tests with 256 GiB of almost untouched memory: the initial copy yields to the event loop after each small unit of
+ * work, on both sides. Units are counted, not time.
  */
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { closeSync, fstatSync, ftruncateSync, mkdtempSync, openSync, readSync, rmSync, writeSync } from "node:fs";
@@ -50,7 +50,7 @@ class Work {
   }
 }
 
-/** Memory of this process that plays a guest's: a file with holes, mapped and hardly touched. */
+/** Fake guest memory in this process: a sparse file, mapped and hardly touched. */
 class ClaimedMemory {
   readonly fd: number;
   readonly #address: bigint;
@@ -59,13 +59,13 @@ class ClaimedMemory {
   constructor(path: string) {
     this.fd = openSync(path, "w+");
     ftruncateSync(this.fd, bytes);
-    // SAFETY: the kernel picks an unused place; only the GuestMemory below knows it, which ends before it is unmapped.
+    // SAFETY: the kernel picks an unused address; only the GuestMemory below knows it, which ends before it is unmapped.
     this.#address = BigInt(mmap(0, bytes, 3, 1, this.fd, 0));
     const blocks = [{ name: "pc.ram", bytes, address: this.#address }];
     this.#memory = GuestMemory.open({ pid: process.pid, blocks, method: "userfaultfd" });
   }
 
-  /** What a first copy uses of it, with a tracker that starts a GiB at a time and sees nothing. */
+  /** The subset that an initial copy uses, with a tracker that starts a GiB at a time and sees nothing. */
   counted(work: Work): GuestMemory {
     const memory = this.#memory;
     function* start(): Steps {
@@ -142,20 +142,20 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-test("256 GiB in many pieces: no turn has more than a few steps of work, and the standby stays as small", async () => {
+test("256 GiB in many extents: no turn has more than a few steps of work, and the standby stays as small", async () => {
   const work = new Work();
   const apart = bytes / PAGE_BYTES / 5000;
   for (let piece = 0; piece < 5000; piece += 1) {
     primary.touch(Math.floor(piece * apart) + (piece % 60), piece + 1);
     if (piece % 10 === 0) {
-      standby.touch(Math.floor((piece + 0.5) * apart), 7); // Of an earlier session.
+      standby.touch(Math.floor((piece + 0.5) * apart), 7); // Left by an earlier session.
     }
   }
   await copyMemory({ primary: primary.counted(work), standby: standby.counted(work) });
   work.end();
   expect(standby.listTouched()).toEqual(primary.listTouched());
   expect(primary.listTouched()).toHaveLength(5000);
-  // Reading has touched nothing, and what an earlier session left is given back.
+  // Reading has touched nothing, and what an earlier session left is released.
   expect([primary, standby].map(({ fd }) => (fstatSync(fd).blocks * 512) / PAGE_BYTES)).toEqual([5000, 5000]);
   expect(work.steps).toBeGreaterThan(256);
   expect(work.mostInTurn).toBeLessThanOrEqual(4); // A step and a chunk on either side.

@@ -14,7 +14,7 @@ import {
 
 const MIB = 2 ** 20;
 
-/** Sends an epoch piece by piece from `startedAtMs` on; when the last piece left, and the pace after it. */
+/** Sends an epoch in chunks from `startedAtMs` on. Returns the time of the last chunk, and the pace after it. */
 function sendEpoch(totalBytes: number, bytesPerSecond: number, startedAtMs: number, pace = freshLinkPace) {
   const pieceBytes = pieceBytesOf(bytesPerSecond);
   let nowMs = startedAtMs;
@@ -25,7 +25,7 @@ function sendEpoch(totalBytes: number, bytesPerSecond: number, startedAtMs: numb
   return { leftAtMs: nowMs, pace };
 }
 
-test("what was not used for a while may go in one go, more takes the time that the share asks for", () => {
+test("unused bandwidth allows a burst, and anything more is paced at the share", () => {
   expect(isWithinShare(freshLinkPace, 4 * MIB, 40 * MIB, 1_000)).toBe(true);
   expect(isWithinShare(freshLinkPace, 5 * MIB, 40 * MIB, 1_000)).toBe(false);
   expect(sendEpoch(4 * MIB, 40 * MIB, 1_000).leftAtMs).toBe(1_000);
@@ -40,7 +40,7 @@ test("without a share nothing waits, and nothing is owed when there is one later
   expect(noteSent(pace, 400 * MIB, undefined, 2_000)).toEqual(freshLinkPace);
 });
 
-test("what went out beyond the share is paid for, but not for long", () => {
+test("traffic beyond the share causes a bounded debt", () => {
   const pace = noteSent(freshLinkPace, 10 * MIB, 40 * MIB, 1_000);
   expect(pace.nextAtMs).toBeCloseTo(1_150);
   expect(noteSent(pace, 4_000 * MIB, 40 * MIB, 1_000).nextAtMs).toBe(2_000);
@@ -73,7 +73,7 @@ test("over any ten seconds an engine sends no more than its share and a burst, a
   );
 });
 
-test("an epoch that the share has no time for leaves all the same", () => {
+test("an epoch that is too large for the share is still sent in time", () => {
   expect(sendEpoch(4_096 * MIB, 10 * MIB, 1_000).leftAtMs).toBeLessThanOrEqual(1_000 + LIMITED_EPOCH_MS_MAX);
   expect(sendEpoch(90 * MIB, 10 * MIB, 1_000).leftAtMs).toBeCloseTo(9_900, -2);
 });
@@ -82,7 +82,7 @@ test.each<{ when: string; mibEach: number; hasWaited: boolean; isHeld: boolean }
   { when: "it uses up its share, and waits", mibEach: 4, hasWaited: true, isHeld: true },
   { when: "it waits for one large epoch in a while", mibEach: 2, hasWaited: true, isHeld: false },
   { when: "it uses its share and never waits", mibEach: 4, hasWaited: false, isHeld: false },
-])("a guest of 40 MiB/s is held to its share: $when: $isHeld", ({ mibEach, hasWaited, isHeld }) => {
+])("a guest of 40 MiB/s is throttled to its share: $when: $isHeld", ({ mibEach, hasWaited, isHeld }) => {
   let use = freshLinkUse;
   for (let nowMs = 100; nowMs <= 10_000; nowMs += 100) {
     use = noteUse(use, { bytes: mibEach * MIB, hasWaited }, 40 * MIB, nowMs);

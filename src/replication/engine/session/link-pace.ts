@@ -1,10 +1,9 @@
 /**
- * How an engine keeps to its share of the links: a bucket of tokens that everything it sends takes from. Pure.
+ * Token bucket that limits everything an engine sends to its share of the links. Pure.
  *
- * An epoch of a guest that keeps within its share leaves at once, as if there were no share: what it has not used it may use in
- * one go. A larger one leaves in pieces, spread over the time that the share asks for: otherwise it would stand in front of the
- * neighbours' epochs for as long as the link takes for it, however long the pause after it. Disk writes are not delayed, their
- * answers are.
+ * While a guest stays within its share, an epoch is sent at once, as a burst. A larger epoch is sent in chunks at the
+ * rate of the share; otherwise it would block the other guests' epochs for its whole transfer, however long the pause
+ * after it. Disk writes are not delayed, but their completions are.
  */
 export type LinkPace = {
   /** Nothing more may be sent before this time. */
@@ -15,7 +14,7 @@ export type LinkPace = {
 const BURST_MS = 100;
 /** Limits the debt for what was sent beyond the share, such as disk writes that were under way. */
 const DEBT_MS_MAX = 1_000;
-/** A piece of an epoch takes about this long at the rate of the share. */
+/** A chunk of an epoch takes about this long at the rate of the share. */
 const PIECE_MS = 5;
 const PIECE_BYTES_MIN = 64 * 1024;
 const PIECE_BYTES_MAX = 4 * 1024 * 1024;
@@ -36,12 +35,12 @@ export function noteSent(pace: LinkPace, bytes: number, bytesPerSecond: number |
   return { nextAtMs: Math.min(paidAtMs, nowMs + DEBT_MS_MAX) };
 }
 
-/** Whether `bytes` may leave in one go. */
+/** Checks whether `bytes` fit in a burst. */
 export function isWithinShare(pace: LinkPace, bytes: number, bytesPerSecond: number, nowMs: number): boolean {
   return noteSent(pace, bytes, bytesPerSecond, nowMs).nextAtMs <= nowMs;
 }
 
-/** When the piece of an epoch may leave that comes after `sentBytes` of its `totalBytes`. */
+/** Returns the send time of the chunk that follows `sentBytes` of an epoch's `totalBytes`. */
 export function planPiece(
   { nextAtMs }: LinkPace,
   epoch: { readonly startedAtMs: number; readonly sentBytes: number; readonly totalBytes: number },

@@ -1,8 +1,8 @@
 /**
- * The replication links of one engine: connections, and what of them the machine has to know.
+ * Replication links of one engine: manages the connections and reports their events to the state machine.
  *
- * A link is up while it has a connection on which the peer was heard lately (heartbeats.ts). A silent one is closed here, which the
- * machine learns as `linkDown` by "silent".
+ * A link is up while its connection has recently received data (heartbeats.ts). A silent one is closed here, which the
+ * state machine gets as `linkDown` by "silent".
  */
 import { type Link } from "../../core/assignment.ts";
 import { encodeMessage, type Frame } from "../../core/frames.ts";
@@ -25,17 +25,17 @@ export type LinksOptions = {
   readonly credentials: TlsCredentials;
   readonly onUp: (link: string) => void;
   readonly onDown: (link: string, by: LostBy) => void;
-  /** The peer was certainly there after `sinceMs`. */
+  /** The peer is known to have been alive after `sinceMs`. */
   readonly onEchoed: (sinceMs: number) => void;
   readonly onMessage: (link: string, message: Message) => void;
   readonly onData: (link: string, frame: Frame) => void;
   readonly onProblem: (link: string | undefined, failure: NetFailure) => void;
-  /** Called once a heartbeat interval for as long as the peer is heard. */
+  /** Called once per heartbeat interval while the peer is alive. */
   readonly onHeard: () => void;
 };
 
 export class Links {
-  /** Buffers for payloads that arrive in pieces. A standby gives each back once it has written it. */
+  /** Buffers for payloads that arrive in several reads. A standby releases each once it has written it. */
   readonly payloads = new PayloadMemory();
   /** The revision of the newest connection, also after its end. */
   peerRevision: number | undefined;
@@ -83,7 +83,7 @@ export class Links {
     }
     this.#listener = PeerListener.open(options);
     this.#listener.catch((error: unknown) => {
-      // The address may be late, or the port still be held by the engine before us.
+      // The address may not exist yet, or the previous engine may still hold the port.
       this.#options.onProblem(undefined, error as NetFailure);
       setTimeout(() => {
         if (this.#as === as) {
@@ -94,7 +94,7 @@ export class Links {
     });
   }
 
-  /** How long ago the peer was heard last, on any link. */
+  /** Time since anything was received from the peer, on any link. */
   get heardForMs(): number {
     return this.#heartbeats.heardForMs;
   }
@@ -224,7 +224,7 @@ export class Links {
   }
 }
 
-/** A reset or an end comes from a living host: its process is gone or it closed the link. Anything else is silence. */
+/** A reset or a close comes from a live host: its process is gone or it closed the link. Anything else is silence. */
 function lostBy(reason: ClosedReason): LostBy {
   if (reason.tag !== "failed") {
     return "closed";

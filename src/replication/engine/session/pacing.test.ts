@@ -3,7 +3,7 @@ import { observeEpoch, type PacingMoment, type PacingState, planCapture, startPa
 
 const limits = { minIntervalMs: 5, maxIntervalMs: 1000, maxAddedLatencyMs: 50 };
 const calm: PacingState = { pauseMs: 2, packetsPerEpoch: 1, silentIntervalMs: 800 };
-/** Started at 100, went on at 102, and has just sent something. */
+/** Started at 100, resumed at 102, and has just sent something. */
 const moment: PacingMoment = {
   startedAtMs: 100,
   resumedAtMs: 102,

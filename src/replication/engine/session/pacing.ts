@@ -1,21 +1,21 @@
 /**
- * When to take the next checkpoint. Pure: the engine tells what it measured and asks for a time.
+ * Checkpoint pacing: computes the time of the next checkpoint from the engine's measurements. Pure.
  *
- * Output that waits asks for a checkpoint soon; an idle guest needs one only every `maxIntervalMs`. The gap between the
+ * Buffered output needs a checkpoint soon; an idle guest needs one only every `maxIntervalMs`. The gap between the
  * end of one pause and the start of the next trades latency for throughput. Two facts choose it:
  *
- * - A guest that has nothing to do gains nothing from waiting: its clients have to hear from it first. No gap.
+ * - A guest that has nothing to do gains nothing from waiting: its clients are waiting for its output. No gap.
  * - A busy guest is about to send more, which could leave with the same release, and every pause stops its work. So it keeps
  *   a share of its time: a gap of `GAP_PAUSES_MIN` pauses, more with the number of packets an epoch carries, up to
- *   `GAP_PAUSES_MAX`. The engine asks again every millisecond whether it is still busy. With eight clients of a database all
+ *   `GAP_PAUSES_MAX`. The engine rechecks every millisecond whether it is still busy. With eight clients of a database all
  *   eight replies leave together; an epoch for each would cost the guest six milliseconds each (its pause, and the caches it
  *   finds cold). The bound on added latency limits the gap: `RESERVE_PAUSES` pauses of it are left for pause and
  *   acknowledgement, but a third of it is always the guest's.
  *
- * A guest that dirties memory without talking is checkpointed more often than `maxIntervalMs`, so that no epoch carries
+ * A guest that dirties memory without output is checkpointed more often than `maxIntervalMs`, so that no epoch carries
  * more than about `DIRTY_PAGES_TARGET` pages: the copy is part of the pause.
  *
- * A guest that has used up its share of the links (link-pace.ts) is checkpointed when there is room again: what it changes twice
+ * A guest that has used up its share of the links (link-pace.ts) is checkpointed when the share allows it: what it changes twice
  * meanwhile is sent once. What it sends waits longer for that, but no longer than the largest epoch may take.
  */
 import { LIMITED_EPOCH_MS_MAX } from "./link-pace.ts";
@@ -26,7 +26,7 @@ export type PacingLimits = {
   readonly maxAddedLatencyMs: number;
 };
 
-/** What the last epochs were like; see {@link observeEpoch}. */
+/** Averages of recent epochs; see {@link observeEpoch}. */
 export type PacingState = {
   /** Smoothed length of a pause. */
   readonly pauseMs: number;
@@ -39,7 +39,7 @@ export type PacingState = {
 export type PacingMoment = {
   /** Start of the last checkpoint. */
   readonly startedAtMs: number;
-  /** When the guest went on after the last checkpoint. */
+  /** When the guest resumed after the last checkpoint. */
   readonly resumedAtMs: number;
   /** When the oldest waiting packet was sent; undefined while none waits. */
   readonly outputSinceMs: number | undefined;

@@ -3,18 +3,18 @@ import { PayloadMemory } from "./payload-memory.ts";
 
 const MIB = 2 ** 20;
 
-test("the memory of a chunk goes round, and what is not given back is nobody else's", () => {
+test("a released chunk buffer is reused, and an unreleased one is not", () => {
   const memory = new PayloadMemory();
   const [kept, spare] = [memory.allocate(MIB), memory.allocate(MIB + 2000)];
   expect([kept.length, spare.length]).toEqual([MIB, MIB + 2000]);
-  memory.giveBack(spare.subarray(100, 200)); // A part tells where it lies.
+  memory.giveBack(spare.subarray(100, 200)); // A subarray identifies its buffer.
   const next = memory.allocate(MIB - 5000);
   expect(next.buffer).toBe(spare.buffer);
   expect(next.length).toBe(MIB - 5000);
   expect(memory.allocate(MIB).buffer).not.toBe(kept.buffer);
 });
 
-test("payloads of other sizes have memory of their own that is as long as they are", () => {
+test("payloads of other sizes get their own buffer of the exact size", () => {
   const memory = new PayloadMemory();
   for (const bytes of [100, 64 * MIB]) {
     const payload = memory.allocate(bytes);

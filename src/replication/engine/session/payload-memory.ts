@@ -1,5 +1,5 @@
 /**
- * Buffers for what is copied over the links. The chunks of a first copy (ram-copy.ts) all have one size and are soon
+ * Buffer pool for replication payloads. The chunks of a first copy (ram-copy.ts) all have one size and are soon
  * sent or written, so their buffers are reused: fresh memory costs the kernel a page fault and a page of zeros for each
  * 4 KiB.
  */

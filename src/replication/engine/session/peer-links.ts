@@ -6,8 +6,8 @@
  * refused, and trying that again quickly would only cost both sides handshakes. The dialling side binds its end to the
  * link's own address, so that two links never share a path by accident of routing.
  *
- * An attempt that gets no answer is given up after a second and begun anew, because the kernel's own retries come at 1,
- * 3 and 7 s and a healed link has to be found sooner.
+ * An attempt that gets no answer is aborted after a second and retried, because the kernel's own retries come at 1,
+ * 3 and 7 s and a repaired link has to be found sooner.
  */
 import { FrameConnection, type ClosedReason, type FrameSource } from "../../../platform/net/frame-connection.ts";
 import { parseNetFailure, type NetFailure } from "../../../platform/net/net-failure.ts";
@@ -27,7 +27,7 @@ export type PeerLinksOptions<Frame> = {
   readonly createDecoder: () => FrameSource<Frame>;
   /** Set `onFrame` and `onClosed` of the connection before returning. */
   readonly onConnected: (link: Link, connection: FrameConnection<Frame>) => void;
-  /** An attempt failed, or somebody was turned away. For the log and for the link's condition. */
+  /** An attempt failed, or a client was rejected. For the log and for the link's condition. */
   readonly onProblem: (link: Link | undefined, failure: NetFailure) => void;
   readonly timing?: DialTiming | undefined;
   readonly limits?: Partial<ListenLimits> | undefined;
@@ -43,7 +43,9 @@ export const DIAL_TIMING: DialTiming = { firstPauseMs: 50, lastPauseMs: 1_000, a
 const SETTLED_AFTER_MS = 1_000;
 const LISTEN_LIMITS: Partial<ListenLimits> = { handshakesMax: 16, connectionsMax: 16, connectionsPerPeerMax: 8 };
 
-/** How long to wait before a link is dialled again. `livedMs`: how long its connection lived, 0 when none came about. */
+/**
+ * Returns the backoff before a link is redialled. `livedMs` is the lifetime of its connection, or 0 if it never connected.
+ */
 export function planPauseMs(beforeMs: number, livedMs: number, { firstPauseMs, lastPauseMs }: DialTiming): number {
   return livedMs >= SETTLED_AFTER_MS ? firstPauseMs : Math.min(beforeMs * 2, lastPauseMs);
 }

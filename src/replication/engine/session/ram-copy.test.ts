@@ -1,6 +1,6 @@
 /**
- * Copies between a guest and a standby that are made up, in a time that is made up: the guest writes while it runs, its disks fill
- * pages past the page table, the link carries so much and no more. In the end the standby has to have what the guest has.
+ * Tests with a simulated guest, standby and clock: the guest writes while it runs, its disks fill pages by DMA, and the
+ * link has a fixed bandwidth. In the end the standby's memory must equal the guest's.
  */
 import { expect, test } from "@jest/globals";
 import { PageRuns, PageSet } from "../../../platform/memory/page-runs.ts";
@@ -10,7 +10,7 @@ import { type CopiedGuest, type CopiedMemory, type CopyStrain, type PageStream, 
 
 const PAGES = 32_768;
 const COPIES_PER_MS = 100;
-/** What the first epoch may copy in its pause. */
+/** The most that the first epoch may copy in its pause. */
 const PAUSE_MS = 50;
 const LINK_PAGES_PER_MS = 28;
 
@@ -34,7 +34,7 @@ class PlayedPair implements CopiedMemory, PageStream, CopiedGuest {
   slowdown = 0;
   slowdownMax = 0;
   scansCount = 0;
-  /** What happens to the guest at a scan, before its disks have answered. */
+  /** Hook that runs at a scan, before the disks are drained. */
   onScan: () => void = () => undefined;
   onTime: () => void = () => undefined;
 
@@ -125,7 +125,7 @@ class PlayedPair implements CopiedMemory, PageStream, CopiedGuest {
     this.slowdown = share;
   }
 
-  /** The first epoch: the guest stands still, its disks have answered. Returns how many pages it had to copy. */
+  /** The first epoch: the guest is paused and its disks are drained. Returns how many pages it had to copy. */
   captureFirst(): number {
     this.live({ writesPerMs: 0, busyPages: 1 });
     this.onScan = () => undefined;
@@ -159,7 +159,7 @@ class PlayedPair implements CopiedMemory, PageStream, CopiedGuest {
   }
 }
 
-test("what a disk brings after a scan that found its page written is copied", async () => {
+test("data that a disk read delivers after a scan found its page dirty is copied", async () => {
   const pair = new PlayedPair();
   pair.readDisk(7, 30); // Under way when tracking has just begun.
   pair.onScan = () => {
@@ -174,7 +174,7 @@ test("what a disk brings after a scan that found its page written is copied", as
 });
 
 test.each(["protect", "move", "epoch"] as const)(
-  "a copy goes on at once when its first round was too small to tell how fast the standby is: %s",
+  "a copy continues at once when its first round was too small to tell how fast the standby is: %s",
   async (purpose) => {
     const pair = new PlayedPair();
     pair.live({ writesPerMs: 5, busyPages: PAGES });
@@ -188,7 +188,7 @@ test.each(["protect", "move", "epoch"] as const)(
   },
 );
 
-test("a guest that writes more than the standby takes is held back until little is left", async () => {
+test("a guest that writes faster than the standby receives is throttled until little is left", async () => {
   const pair = new PlayedPair();
   pair.live({ writesPerMs: 100, busyPages: PAGES });
   pair.slowdownMax = 0.9;
@@ -199,7 +199,7 @@ test("a guest that writes more than the standby takes is held back until little 
   expect(pair.countStale()).toBe(0);
 });
 
-test("a guest that writes far too much is told so within a minute and let be; once it is calm it is copied", async () => {
+test("a guest that writes far too much is reported within a minute and not throttled; it is copied once it writes less", async () => {
   const pair = new PlayedPair();
   pair.live({ writesPerMs: 100, busyPages: PAGES });
   pair.slowdownMax = 0.2;
@@ -223,7 +223,7 @@ test("a guest that writes far too much is told so within a minute and let be; on
   expect(pair.countStale()).toBe(0);
 });
 
-test("a long copy that is in vain is known as such before its end, also while disks are copied", async () => {
+test("a long copy that cannot converge is detected before its end, even while disks are copied", async () => {
   const pair = new PlayedPair();
   pair.live({ writesPerMs: 100, busyPages: PAGES });
   const copy = pair.copy();
@@ -238,7 +238,7 @@ test("a long copy that is in vain is known as such before its end, also while di
   expect(toldAtMs).toBeLessThan(60_000);
 });
 
-test("what is left when the guest goes on at the other side is sent in no time", async () => {
+test("the remainder of a switchover is small enough to be sent quickly", async () => {
   const pair = new PlayedPair();
   pair.live({ writesPerMs: 20, busyPages: PAGES });
   pair.slowdownMax = 0.9;
@@ -247,7 +247,7 @@ test("what is left when the guest goes on at the other side is sent in no time",
   expect(pair.countStale()).toBe(0);
 });
 
-test("what is left counts what the guest writes meanwhile: a copy that does not get on does not say that it is nearly done", async () => {
+test("the remainder includes concurrent writes, so a stalled copy does not appear nearly done", async () => {
   const pair = new PlayedPair();
   pair.live({ writesPerMs: 100, busyPages: PAGES / 2 });
   const copy = pair.copy();

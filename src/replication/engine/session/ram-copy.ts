@@ -1,11 +1,11 @@
 /**
- * Copies the guest's memory to the standby while the guest runs, in rounds: what the standby lacks, then what was written
- * meanwhile, until so little is left that it can go with the first epoch, which is taken while the guest stands still.
- * convergence.ts decides how it goes on when the rounds do not shrink.
+ * Iterative pre-copy of the guest's memory while it runs: first the pages that the standby is missing, then those
+ * written meanwhile, until the remainder fits in the first epoch, for which the guest is paused. convergence.ts decides
+ * what to do when the rounds do not shrink.
  *
- * A page read while the guest writes to it may be torn. That is harmless: the write is seen by the next scan, so the page
- * is sent again, at the latest with that first epoch. What a disk brings past the processor is no write that a scan would see:
- * nothing is read before the disks have answered all that was asked of them before the last scan (guest-throttle.ts).
+ * A page that is read while the guest writes to it may be torn. That is harmless: the next scan finds it dirty, so it
+ * is sent again, at the latest with the first epoch. Scans do not see DMA from a disk, so nothing is read until all
+ * disk requests from before the last scan have completed (guest-throttle.ts).
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { GuestMemory } from "../../../platform/memory/guest-memory.ts";
@@ -45,7 +45,6 @@ export interface PageStream {
   sendPages(starts: Uint32Array, counts: Uint32Array, data: Uint8Array): void;
   sendZeroPages(starts: Uint32Array, counts: Uint32Array): void;
   room(): Promise<void> | undefined;
-  /** What waits to be sent. */
   readonly backlogBytes: number;
   /** Returns a buffer for a chunk, which the stream reuses once it was sent. If absent, fresh memory is used. */
   allocate?(bytes: number): Buffer;
@@ -53,7 +52,7 @@ export interface PageStream {
 
 /** The guest that is copied; implemented by guest-throttle.ts. */
 export interface CopiedGuest {
-  /** For how long it has been stopped for the copy. */
+  /** Total time for which it has been paused for the copy. */
   readonly stoodMs: number;
   readonly slowdown: number;
   drainDisks(): Promise<void>;
@@ -64,20 +63,20 @@ export interface CopiedGuest {
 
 export type CopyClock = { readonly now: () => number; readonly sleep: (ms: number) => Promise<unknown> };
 
-/** How fast the guest writes and the standby takes pages during a copy. */
+/** The guest's write rate and the send rate during a copy. */
 export type CopyStrain = Rates & {
-  /** The share of its time for which the guest stands still. */
+  /** The fraction of time for which the guest is paused. */
   readonly slowdown: number;
   /** The copy waits for the guest to write less. */
   readonly isHopeless: boolean;
 };
 
 const CHUNK_PAGES = 256;
-/** How long the guest is watched to measure how fast it writes. */
+/** Duration of one measurement of the guest's write rate. */
 const LOOK_MS = 200;
-/** How often the guest's write rate is measured during the copy. */
+/** Interval between measurements during the copy. */
 const LOOK_EVERY_MS = 10_000;
-/** How often the guest's write rate is measured while the copy waits for it to write less. */
+/** Interval between measurements while the copy waits for the guest to write less. */
 const LOOK_AGAIN_MS = 5_000;
 /** After this long a round is tried whatever the guest writes, because the standby may have become faster. */
 const TRY_AGAIN_MS = 60_000;
@@ -108,7 +107,7 @@ export class RamCopy {
   #busyPages = 0;
   #seemedHopeless = false;
   #isHopeless = false;
-  /** How often the copy had to wait for the guest. */
+  /** Number of times that the copy had to wait for the guest. */
   #vainCount = 0;
   #read = { pageCount: 0, ms: 0 };
 
@@ -147,12 +146,12 @@ export class RamCopy {
       : undefined;
   }
 
-  /** How fast the guest's memory is read, in pages a millisecond. */
+  /** The memory read rate, in pages a millisecond. */
   get copiesPerMs(): number {
     return this.#read.pageCount / Math.max(1, this.#read.ms);
   }
 
-  /** Pages a millisecond that the standby took; 0 while nobody knows. */
+  /** The send rate in pages per millisecond; 0 while unknown. */
   get sendsPerMs(): number {
     return this.#rates.sendsPerMs;
   }
@@ -212,7 +211,7 @@ export class RamCopy {
   }
 
   /**
-   * Waits until the disks are copied. Pages written meanwhile are noted but not sent, as they would be written again.
+   * Waits until the disks are copied. Pages written meanwhile are marked but not sent, as they would be written again.
    */
   async #awaitOthers(mayEnd: () => boolean): Promise<void> {
     while (!this.#stopped && !mayEnd()) {
@@ -222,7 +221,7 @@ export class RamCopy {
   }
 
   /**
-   * Waits until the guest writes little enough for the standby, at most TRY_AGAIN_MS. If what is lacking can be sent
+   * Waits until the guest writes little enough for the standby, at most TRY_AGAIN_MS. If the missing pages can be sent
    * soon, it returns earlier, after a time that doubles with each wait.
    */
   async #awaitCalm(): Promise<void> {
@@ -241,7 +240,7 @@ export class RamCopy {
   }
 
   /**
-   * Measures the guest's write rate if that is due, and returns whether it did. So people learn before the end of a
+   * Measures the guest's write rate if that is due, and returns whether it did. So users learn before the end of a
    * long copy that it will not converge.
    */
   async #watch(mayEnd: () => boolean): Promise<boolean> {
@@ -293,7 +292,7 @@ export class RamCopy {
     return this.#scanned.pageCount;
   }
 
-  /** Sends everything that is lacking now; false when it was stopped meanwhile. */
+  /** Sends all missing pages; false when it was stopped meanwhile. */
   async #sendAll(mayEnd: () => boolean): Promise<boolean> {
     await this.#drainDisks();
     let [fromMs, sentPages, page] = [this.#clock.now(), 0, 0];

@@ -24,7 +24,7 @@ import { StandbyDisk } from "../disks/standby-disk.ts";
 
 const hexOf = (parts: FrameParts): string => Buffer.concat(parts).toString("hex");
 
-test("what an earlier session left to be written is in the next one's hashes, no faster than a copy", async () => {
+test("pending writes of an earlier session are included in the next one's hashes, which obey the resync rate limit", async () => {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-reception-"));
   const path = join(directory, "disk.raw");
   const granules = 64;
@@ -54,7 +54,7 @@ test("what an earlier session left to be written is in the next one's hashes, no
         resyncMiBPerSecond: () => 10,
       };
       const reception = new Reception({ ...parts, events });
-      // The first granule is the last to be written, and they are no run.
+      // The first granule is the last to be written, and they are not contiguous.
       for (let granule = granules - 1; granule >= 0; granule -= 1) {
         disk.write(granule * GRANULE_BYTES, Buffer.alloc(GRANULE_BYTES, 2));
       }
@@ -71,7 +71,7 @@ test("what an earlier session left to be written is in the next one's hashes, no
   }
 });
 
-test("what is thrown away of an epoch may come again: its state is a change of the one that is held", () => {
+test("a discarded epoch can be resent, with its device state as a delta against the committed one", () => {
   const events = {
     onEpochReceived: () => undefined,
     onFailed: (why: string): void => {
@@ -112,7 +112,7 @@ test("what is thrown away of an epoch may come again: its state is a change of t
 
 type Written = { readonly pages: number[]; fail: boolean };
 
-/** A standby whose memory notes in which order its pages are written. */
+/** A standby whose memory records in which order its pages are written. */
 function receiveInto(
   written: Written,
   isWithoutMemory = false,
@@ -216,7 +216,7 @@ test("a large epoch is written in several turns, and at once for whoever needs t
   expect(written.pages).toEqual(Array.from({ length: 2 * PAGES_PER_FRAME_MAX }, (_, page) => page));
 });
 
-test("an epoch that cannot be written whole is told, and nothing comes after it", async () => {
+test("an epoch that cannot be written completely is reported, and nothing comes after it", async () => {
   const written: Written = { pages: [], fail: false };
   const { reception, said } = receiveInto(written);
   endEpoch(reception, 1, [pagesFrame(1, 0)]);

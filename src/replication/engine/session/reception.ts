@@ -1,9 +1,9 @@
 /**
- * The standby's end of a replication session: takes the first copy as it comes, then whole epochs.
+ * The standby's end of a replication session: applies the initial copy as it arrives, and then complete epochs.
  *
- * What belongs to an epoch is kept until `epochEnd` proves that all of it is here. Then the epoch counts as received,
- * and is applied when the machine says so: pages into the waiting QEMU, disk writes onto the image, the device state
- * kept for a takeover. What has arrived of an epoch that is not whole can be thrown away at any time.
+ * An epoch's frames are staged until `epochEnd` proves that all have arrived. The epoch then counts as received, and is
+ * applied when the state machine commits it: pages go into the waiting QEMU, disk writes onto the image, and the device
+ * state is retained for a takeover. An incomplete epoch can be discarded at any time.
  */
 import { type Frame, type FrameParts } from "../../core/frames.ts";
 import { PageRuns } from "../../../platform/memory/page-runs.ts";
@@ -48,7 +48,7 @@ export type ReceptionEvents = {
 const BULK_BYTES_MAX = 16 * 1024 * 1024;
 /** This many pages are written in 10 to 20 ms. */
 const PAGES_PER_STEP = 4096;
-/** What an epoch may take of this side's memory until it is whole. */
+/** Memory limit for a staged epoch. */
 const EPOCH_BYTES_MAX = 1024 * 1024 * 1024;
 
 export class Reception {
@@ -70,7 +70,7 @@ export class Reception {
   #stateTimes = noStateTimes;
   #stateTakenAtMs = 0;
   #committed = 0;
-  /** The newest epoch that has arrived whole; it is ahead of the committed one while it waits for a copy to be written. */
+  /** The newest epoch that has fully arrived; it is ahead of the committed one while it waits for a copy to be written. */
   #whole = 0;
   /** Resolves when the disks of the first copy are written. */
   #copied: Promise<unknown> | undefined;
@@ -95,12 +95,12 @@ export class Reception {
     readonly session: string;
     readonly memory: GuestMemory;
     readonly disks: readonly StandbyDisk[];
-    /** Hears of each write before it is given to its disk; knows the disks by their places in `disks`. */
+    /** Notified of each write before it is queued. Disks are identified by their index in `disks`. */
     readonly watcher?: DiskWriteWatcher | undefined;
-    /** Hears of pages before they are written. */
+    /** Notified of pages before they are written. */
     readonly memoryFeed?: MemoryFeed | undefined;
     readonly connection: FrameConnection<Frame>;
-    /** Where the memory of payloads comes from. */
+    /** The pool of payload buffers. */
     readonly payloads: Pick<PayloadMemory, "giveBack">;
     readonly events: ReceptionEvents;
     readonly isWithoutMemory: boolean;
@@ -134,12 +134,12 @@ export class Reception {
     }
   }
 
-  /** Whether only the disks were received, so that the guest can be booted here but not resumed. */
+  /** True if only the disks were received, so that the guest can be booted here but not resumed. */
   get isBootOnly(): boolean {
     return this.#isWithoutMemory && this.#deviceState === undefined;
   }
 
-  /** Whether an epoch could be written only in part, so that the memory is no state that the guest ever had. */
+  /** True if an epoch was only partly written, so that the memory is inconsistent. */
   get isTorn(): boolean {
     return this.#isTorn;
   }
@@ -150,7 +150,7 @@ export class Reception {
     return state === undefined ? undefined : Buffer.from(state.buffer, state.byteOffset, state.byteLength);
   }
 
-  /** When, on this host's clock, the guest was as `deviceState` has it. */
+  /** Capture time of `deviceState`, on this host's clock. */
   get stateTakenAtMs(): number {
     return this.#stateTakenAtMs;
   }
@@ -249,7 +249,7 @@ export class Reception {
       staged.deviceStateBytes === end.deviceStateBytes &&
       (staged.deviceState !== undefined || this.isBootOnly);
     if (!isWhole || (this.#committed > 0 && end.epoch !== this.#whole + 1)) {
-      throw new Error(`epoch ${end.epoch} is not whole: both sides must run the same release`);
+      throw new Error(`epoch ${end.epoch} is incomplete: both replicas must run the same release`);
     }
     this.#whole = end.epoch;
     // An epoch with memory builds on all that was copied of it before.
@@ -273,7 +273,7 @@ export class Reception {
   }
 
   /**
-   * Applies an epoch that has arrived whole. If it has many pages, some are written in later turns; disk writes are
+   * Applies a complete epoch. If it has many pages, some are written in later turns; disk writes are
    * queued at the disks. Both keep their order, and the pages are all written before the memory is used.
    */
   commit(epoch: number): void {
@@ -305,7 +305,7 @@ export class Reception {
     }
   }
 
-  /** Throws away what is not whole. */
+  /** Discards all uncommitted epochs. */
   discardStaged(): void {
     this.#commits.finish(); // Committed pages must be written before anything else uses the memory.
     if (this.#committed > 0) {
@@ -401,7 +401,7 @@ export class Reception {
   #applyDisk(frame: DiskFrame): void {
     const disk = this.#disks[frame.disk];
     if (disk === undefined) {
-      throw new Error(`a write to disk ${frame.disk}, which this side does not have`);
+      throw new Error(`a write to disk ${frame.disk}, which this replica does not have`);
     }
     if (disk.failure !== undefined) {
       throw disk.failure; // The disk failed in an earlier session.
@@ -457,8 +457,8 @@ function addBytes(staged: Staged, bytes: number): void {
   staged.bytes += bytes;
   if (staged.bytes > EPOCH_BYTES_MAX) {
     throw new Error(
-      `the guest changes more than ${EPOCH_BYTES_MAX / 2 ** 20} MiB between two checkpoints, more than a standby can keep until it has ` +
-        "all of it: reduce the guest's load, or give the links more bandwidth",
+      `the VM changes more than ${EPOCH_BYTES_MAX / 2 ** 20} MiB between two checkpoints, more than a standby can buffer until it has ` +
+        "all of it: reduce the VM's load, or give the links more bandwidth",
     );
   }
 }

@@ -74,7 +74,7 @@ test("a guest that stops after its session has ended is not scanned, and no epoc
   expect(seen).toEqual({ scansCount: 0, epochs: [1] });
 });
 
-test("the next session begins only when the pages of a checkpoint that was under way are noted as lacking", async () => {
+test("the next session begins only when the pages of a checkpoint that was under way are marked as missing", async () => {
   const { replication, stopped, looked, lacking } = beginCheckpoint();
   stopped.resolve(undefined);
   await turn();

@@ -1,12 +1,12 @@
 /**
  * The primary's end of a replication session: first copy (first-copy.ts), then epochs (checkpoint-loop.ts), over one connection.
  *
- * An epoch is captured while the guest stands still (memory copied out, output position and disk boundary marked) and shipped
+ * An epoch is captured while the guest is paused (memory copied out, output position and disk boundary marked) and shipped
  * while it runs on. Up to EPOCHS_IN_FLIGHT of them may wait for their acknowledgement. The stream is ordered: disk writes go
  * out as they happen, labelled with the epoch the guest was in, pages and device state after the stop, `epochEnd` last.
  *
  * In a session of HighAvailability the guest is not stopped, and no memory goes out but what a boot needs. An epoch
- * there is what the guest wrote to its disks in one turn of the event loop; each write is answered when its epoch is
+ * there is what the guest wrote to its disks in one turn of the event loop; each write completes when its epoch is
  * acknowledged. `copyMemory` and then `startEpochs` turn such a session into one with checkpoints.
  *
  * Contract with the protocol machine: `copied` once the copy has caught up, `captured` for each epoch in order, nothing after
@@ -37,7 +37,7 @@ import { WriteBatches } from "../disks/write-batches.ts";
 import { type CheckpointEvents, type EpochWrites, CheckpointLoop } from "./checkpoint-loop.ts";
 
 export type ReplicationEvents = CheckpointEvents & {
-  /** It is known how much a copy has to send; more than that was assumed before. */
+  /** Called when the size of a copy is known. Until then an upper bound is assumed. */
   readonly onCounted: () => void;
   readonly onCopied: () => void;
 };
@@ -61,7 +61,7 @@ export class Replication implements DiskStream {
   #ended = false;
   #epochRecords = 0;
   #epochBytes = 0;
-  /** Whether the answers to disk writes wait for the standby, as they do in HighAvailability. */
+  /** True if disk writes complete only once the standby has them, as in HighAvailability. */
   #isSynchronous = false;
   /** The verification that was begun last. */
   verification: Verification | undefined;
@@ -165,14 +165,14 @@ export class Replication implements DiskStream {
     this.#sender.send(epoch, parts);
   }
 
-  /** The link is lost; the standby holds all before epoch `from`, and gets the rest on another one. */
+  /** Continues on another link. The standby has everything before epoch `from`; the rest is resent. */
   resume(connection: FrameConnection<Frame>, from: number): void {
     this.#sender.resume(connection, from);
     this.verification?.whenResumed();
-    this.#log.info({ session: this.session, from }, "the session goes on over another link");
+    this.#log.info({ session: this.session, from }, "the session continues over another link");
   }
 
-  /** Returns a comparison of the standby with the guest, for the caller to run. Replication goes on meanwhile. */
+  /** Returns a comparison of the standby with the guest, for the caller to run. Replication continues meanwhile. */
   verify(): Verification {
     this.verification = new Verification({
       memory: this.#isSynchronous ? undefined : this.#guest.memory,
@@ -205,7 +205,7 @@ export class Replication implements DiskStream {
     this.#checkpoints.schedule();
   }
 
-  /** Whether the guest wants more of the links than its share, or did a moment ago. */
+  /** True if the guest has recently been throttled to its share. */
   get isLimitedToShare(): boolean {
     return this.#sender.isLimitedToShare;
   }
@@ -247,7 +247,7 @@ export class Replication implements DiskStream {
    * that disk writes need not wait any more.
    */
   startEpochs(first: number): void {
-    this.verification?.end("the guest goes over to checkpoints");
+    this.verification?.end("the VM is switching to checkpoints");
     if (this.#isSynchronous) {
       this.#guest.shim.gate.setMode("held");
       this.#isSynchronous = false;
@@ -259,11 +259,11 @@ export class Replication implements DiskStream {
   }
 
   captureFinal(): void {
-    this.verification?.end("the guest is handed over to its other side");
+    this.verification?.end("the VM is switching over to its other replica");
     this.#checkpoints.captureFinal();
   }
 
-  /** The machine has the acknowledgement: let the output leave. */
+  /** Releases the buffered output of acknowledged epochs. */
   release(throughEpoch: number): void {
     const { gate } = this.#guest.shim;
     const outputPosition = this.#checkpoints.acknowledge(throughEpoch);
@@ -281,7 +281,7 @@ export class Replication implements DiskStream {
     return this.#checkpoints.oldestCapturedAtMs ?? this.#writes.oldestMs;
   }
 
-  /** Since when the standby owes an answer to the oldest epoch, however long that took to send. */
+  /** The time since which the oldest acknowledgement has been outstanding, excluding the time to send its epoch. */
   get waitsSinceMs(): number {
     return this.#sender.waitsSinceMs;
   }
@@ -290,18 +290,18 @@ export class Replication implements DiskStream {
     return this.#checkpoints.isThrottled;
   }
 
-  /** The share of its time for which the guest stands still, so that the standby can follow. */
+  /** The fraction of time for which the guest is paused so that the standby can keep up. */
   get slowdown(): number {
     return this.#brake.slowdown;
   }
 
-  /** After {@link end}: resolves when `lacking` has all that the standby lacks. Another session begins no sooner. */
+  /** After {@link end}, resolves when `lacking` is complete. The next session must wait for that. */
   async settle(): Promise<void> {
     await this.copies.settle();
     await this.#checkpoints.settle();
   }
 
-  /** Ends the session. What was sent in epochs after `acked` counts as lacking at the standby. */
+  /** Ends the session. What was sent in epochs after `acked` counts as missing at the standby. */
   end(acked: number): void {
     if (this.#ended) {
       return;

@@ -1,4 +1,4 @@
-/** What a person is told of a guest that nobody runs, or that nobody may go on with. */
+/** Tests of the conditions that an engine reports, especially for a guest that cannot run. */
 import { describe, expect, test } from "@jest/globals";
 import { textWith } from "../../../../test/fixtures/messages.ts";
 import { type EngineReport } from "../../core/assignment.ts";
@@ -74,7 +74,7 @@ function reportOf(change: Partial<Side>, more: Partial<EngineSnapshot> = {}): En
 const conditionOf = (type: string, change: Partial<Side>, more: Partial<EngineSnapshot> = {}): unknown =>
   reportOf(change, more).conditions.find((condition) => condition.type === type);
 
-test("a guest whose clock loses time is protected, and its owner is told", () => {
+test("a guest whose clock loses time is protected, with a warning", () => {
   const problems = new Map([["clock", "its clock loses time: restart it"]]);
   const tell = (outputMode: EngineReport["outputMode"]): unknown =>
     conditionOf("InSync", { state: holding, record: { ...record, peerState: "InSync" } }, { problems, outputMode });
@@ -87,7 +87,7 @@ test.each([
   { when: "a whole copy is made", state: "syncing", outputMode: "held", leftBytes: 7 },
   { when: "memory is copied before the guest moves", state: "handingOver", outputMode: "leased", leftBytes: 7 },
   { when: "the guest moves", state: "handingOver", outputMode: "held", leftBytes: undefined },
-] as const)("what is left is told while $when", ({ state, outputMode, leftBytes }) => {
+] as const)("the remaining bytes are reported while $when", ({ state, outputMode, leftBytes }) => {
   const resync = { totalBytes: 9, leftBytes: 7, seenAtMs: 0, bytesPerSecond: undefined };
   expect(reportOf({}, { state, outputMode, resync }).resync?.leftBytes).toBe(leftBytes);
 });
@@ -95,23 +95,26 @@ test.each([
 test.each([
   { when: "it is unprotected", state: "syncing", change: {}, status: "False" },
   { when: "its disks are protected", state: "protected", change: { state: holding }, status: "True" },
-] as const)("a guest that writes more than its standby takes is told so while $when", ({ state, change, status }) => {
-  const strain = { writesPerMs: 127, sendsPerMs: 28.2, slowdown: 0, isHopeless: true };
-  const inSync = { record: { ...record, peerState: "InSync" as const }, ...change };
-  expect(conditionOf("InSync", inSync, { state, strain })).toMatchObject({
-    status,
-    reason: "NotConverging",
-    message: textWith("500 MiB/s", "110 MiB/s", "50 %"),
-  });
-});
+] as const)(
+  "a guest that writes faster than its standby receives is reported while $when",
+  ({ state, change, status }) => {
+    const strain = { writesPerMs: 127, sendsPerMs: 28.2, slowdown: 0, isHopeless: true };
+    const inSync = { record: { ...record, peerState: "InSync" as const }, ...change };
+    expect(conditionOf("InSync", inSync, { state, strain })).toMatchObject({
+      status,
+      reason: "NotConverging",
+      message: textWith("500 MiB/s", "110 MiB/s", "50 %"),
+    });
+  },
+);
 
-describe("a standby whose primary is away", () => {
+describe("a standby whose primary is unreachable", () => {
   test("is in sync as long as the record says so", () => {
     const change: Partial<Side> = { state: holding, record: { ...record, peerState: "InSync" } };
     expect(conditionOf("InSync", change)).toMatchObject({ status: "True" });
   });
 
-  test("is not once that one has gone on alone, and says who is to come back", () => {
+  test("is out of sync once the primary has continued alone, and names the node to bring back", () => {
     expect(conditionOf("InSync", { state: holding })).toMatchObject({
       status: "False",
       message: textWith("host-a"),
@@ -140,7 +143,7 @@ describe("the latency that protection adds", () => {
     { when: "packets waited longer than allowed", outputMode: "held", addedMs: [3, 51], status: "False" },
     { when: "output passes", outputMode: "leased", addedMs: [], status: "True" },
     { when: "output passes, and what waited before took long", outputMode: "leased", addedMs: [51], status: "True" },
-  ] as const)("is judged when $when: $status", ({ outputMode, addedMs, status }) => {
+  ] as const)("is evaluated when $when: $status", ({ outputMode, addedMs, status }) => {
     const figures = new Figures();
     addedMs.forEach((ms) => {
       figures.addLatency(ms);

@@ -1,4 +1,4 @@
-/** What the engine tells its agent, put together from what it knows: pure. */
+/** Engine report: builds the status and conditions for the agent from a snapshot of the engine. Pure. */
 import { type CheckpointContract, type EngineCondition, type EngineReport } from "../../core/assignment.ts";
 import { describeGeneration } from "../../core/generation.ts";
 import { type Side } from "../../core/side-state.ts";
@@ -24,7 +24,7 @@ export type EngineSnapshot = {
   /** The guest's share of the links in bytes a second; undefined if unlimited. */
   readonly linkShare: number | undefined;
   readonly isLimitedToShare: boolean;
-  /** The share of its time for which the guest stands still. */
+  /** The fraction of time for which the guest is paused. */
   readonly slowdown: number;
   /** The rates of a primary's current or last copy of memory; undefined until they are measured. */
   readonly strain: CopyStrain | undefined;
@@ -41,23 +41,23 @@ export type EngineSnapshot = {
   readonly links: EngineReport["links"];
   readonly peerRevision?: EngineReport["peerRevision"];
   readonly quorums: EngineReport["quorums"];
-  /** Why no quorum answers; undefined while one does. */
+  /** The reason why no quorum responds, if so. */
   readonly quorumProblem: string | undefined;
   /** Decides which command a message recommends. */
   readonly isInCluster?: boolean;
-  /** Why the generation cannot be stored. */
+  /** The reason why the generation cannot be stored. */
   readonly generationProblem?: string | undefined;
   readonly takeoversCount: number;
   readonly verification?: EngineReport["verification"];
   readonly recovery?: EngineReport["recovery"];
-  /** What stands in the way, by component. */
+  /** User-facing problems, by component. */
   readonly problems: ReadonlyMap<string, string>;
   /** The faults of this side's disks. */
   readonly diskFaults: readonly Pick<DiskFault, "message" | "isFull">[];
   readonly slowDisks: readonly string[];
 };
 
-/** Returns the figures that show how replication slows the guest. */
+/** Returns the stats that show how replication slows the guest. */
 export function figuresOf(
   replication: Replication | undefined,
 ): Pick<EngineSnapshot, "isThrottled" | "isLimitedToShare" | "oldestUnacknowledgedMs" | "slowdown" | "strain"> {
@@ -137,14 +137,14 @@ function describeOverride({ isInCluster = false, side }: EngineSnapshot): string
   return `select the newer replica, which overwrites the other one: ${command}`;
 }
 
-/** A standby whose primary has gone on alone is not in sync: it keeps its state, but may not take over from it. */
+/** A standby whose primary has continued alone is not in sync: it keeps its state, but may not take over from it. */
 function isInSync({ state, record }: Side): boolean {
   return (
     state.tag === "protected" || (state.tag === "holding" && (state.link !== null || record?.peerState === "InSync"))
   );
 }
 
-/** Before it is handed over, the memory of a guest in HighAvailability is copied while what it sends still leaves at once. */
+/** Before a switchover in HighAvailability, the memory is copied while the output is still leased. */
 function planResync({ state, resync, outputMode, strain }: EngineSnapshot): EngineReport["resync"] {
   const isCopying = state === "syncing" || (state === "handingOver" && outputMode === "leased");
   if (!isCopying || resync === undefined) {
@@ -168,6 +168,7 @@ function planInSync(snapshot: EngineSnapshot, inSync: boolean): EngineCondition 
     return { type: "InSync", status, reason: "Protected", message };
   }
   const why = sayWhyNotInSync(snapshot);
+  // The operator, including older releases, matches this prefix.
   const message = why === undefined ? `this side is ${state}` : `this side is ${state}: ${why}`;
   // The quorum has still to be told that the copy is complete.
   const isSynchronising = state === "syncing" || state === "declaring";
@@ -177,7 +178,7 @@ function planInSync(snapshot: EngineSnapshot, inSync: boolean): EngineCondition 
 function sayWhyNotInSync(snapshot: EngineSnapshot): string | undefined {
   const { problems, strain, slowdown } = snapshot;
   const standby = problems.get("standby");
-  const saysSlowed = `the guest is slowed down by ${Math.round(slowdown * 100)} % until the standby has caught up`;
+  const saysSlowed = `the VM is throttled by ${Math.round(slowdown * 100)} % until the standby has caught up`;
   return (
     problems.get("superseded") ??
     problems.get("certificate") ??
@@ -193,12 +194,12 @@ function sayWhyNotInSync(snapshot: EngineSnapshot): string | undefined {
 
 function sayStrain({ contract }: EngineSnapshot, { writesPerMs, sendsPerMs }: CopyStrain): string {
   const percent = Math.round(slowdownMaxOf(contract) * 100);
-  const slowed = percent === 0 ? "may not be slowed down" : `may be slowed down by ${percent} % at most`;
+  const slowed = percent === 0 ? "may not be throttled" : `may be throttled by ${percent} % at most`;
   const { resyncMiBPerSecond } = contract;
   const pace = resyncMiBPerSecond === undefined ? "" : ", raise checkpoint.resyncMiBPerSecond";
   return (
-    `it changes ${sayRate(writesPerMs)} of its memory, the standby takes ${sayRate(sendsPerMs)}, and it ${slowed}: ` +
-    `reduce its load, raise checkpoint.maxSlowdownPercent${pace} or give the links more bandwidth; it is tried again by itself`
+    `it changes ${sayRate(writesPerMs)} of its memory, the standby receives ${sayRate(sendsPerMs)}, and it ${slowed}: ` +
+    `reduce its load, raise checkpoint.maxSlowdownPercent${pace} or give the links more bandwidth; the copy is retried automatically`
   );
 }
 
@@ -208,12 +209,12 @@ function sayRate(pagesPerMs: number): string {
   return `${Number(mibPerSecond.toPrecision(2))} MiB/s`;
 }
 
-/** Tells people that a standby cannot go on while the guest's owner is unreachable; otherwise undefined. */
+/** Explains that a standby cannot take over while the guest's owner is unreachable; otherwise undefined. */
 function sayOwnerIsAway({ role, side, links }: EngineSnapshot): string | undefined {
   const isAlone = role === "standby" && links.every(({ alive }) => !alive);
   const owner = side.record?.owner;
   return isAlone && owner !== undefined && owner !== side.node
-    ? `the guest belongs to ${owner}, which cannot be reached; the copy here is not up to date and cannot go on: bring ${owner} back`
+    ? `the VM belongs to ${owner}, which cannot be reached; this replica is out of date and cannot take over: bring ${owner} back`
     : undefined;
 }
 
@@ -223,8 +224,8 @@ function planQuorum({ quorumProblem, state }: EngineSnapshot): EngineCondition {
   }
   const meanwhile =
     state === "starting"
-      ? "nobody knows where the guest belongs, so it is not started here"
-      : "a healthy pair goes on, but no failover is possible";
+      ? "the VM's owner is unknown, so it is not started here"
+      : "a healthy VM keeps running, but no failover is possible";
   const message = `the quorum does not answer: ${meanwhile}; check the quorum service (${quorumProblem})`;
   return { type: "QuorumReachable", status: "False", reason: "Unreachable", message };
 }
@@ -237,15 +238,15 @@ function planLatency(snapshot: EngineSnapshot): EngineCondition {
   const { figures, contract, outputMode } = snapshot;
   const { recentAddedLatency } = figures;
   if (outputMode === "leased") {
-    const message = "in HighAvailability nothing that the guest sends is held back";
+    const message = "HighAvailability does not buffer the VM's output";
     return { type: "LatencyWithinBound", status: "True", reason: "WithinBound", message };
   }
   if (recentAddedLatency.count === 0) {
-    const message = "nothing that the guest sent was held back yet";
+    const message = "the VM has sent no buffered packets yet";
     return { type: "LatencyWithinBound", status: "Unknown", reason: "NoOutput", message };
   }
   const p99Ms = Math.round(recentAddedLatency.quantile(0.99) * 10) / 10;
-  const says = `99 % of the recent packets waited at most ${p99Ms.toString()} ms, allowed are ${contract.maxAddedLatencyMs.toString()}`;
+  const says = `99 % of the recent packets waited at most ${p99Ms.toString()} ms, the limit is ${contract.maxAddedLatencyMs.toString()}`;
   if (p99Ms <= contract.maxAddedLatencyMs) {
     return { type: "LatencyWithinBound", status: "True", reason: "WithinBound", message: says };
   }
@@ -256,14 +257,14 @@ function planLatency(snapshot: EngineSnapshot): EngineCondition {
 function sayLateness({ isThrottled, linkShare, isLimitedToShare }: EngineSnapshot): string {
   if (linkShare !== undefined && isLimitedToShare) {
     return (
-      `the guest changes more than its share of the links carries (${Math.round(linkShare / MIB)} MiB/s, so that its neighbours ` +
-      "have theirs); reduce its load, move it or its neighbours to other nodes, or give the links more bandwidth and declare it"
+      `the VM's changes exceed its share of the links (${Math.round(linkShare / MIB)} MiB/s, which leaves bandwidth for ` +
+      "other VMs); reduce its load, move it or other VMs to other nodes, or give the links more bandwidth and declare it"
     );
   }
-  return isThrottled ? "the guest is throttled; reduce its load or give the link more bandwidth" : "throttling";
+  return isThrottled ? "the VM is throttled; reduce its load or give the link more bandwidth" : "throttling";
 }
 
-/** Covers the standby's disks too, because people read the primary's report. */
+/** Covers the standby's disks too, because users read the primary's report. */
 function planDisks({ problems, diskFaults, slowDisks, generationProblem }: EngineSnapshot): EngineCondition {
   const mirrors = [...problems].filter(([component]) => component.startsWith("mirror"));
   const peer = problems.get("standby") ?? "";

@@ -3,7 +3,7 @@ import { type CopiedPiece, freshPace, notePiece } from "./resync-pace.ts";
 
 const MIB = 2 ** 20;
 
-/** How many bytes pass in `ms` when a piece takes `pieceMs` to copy. */
+/** Returns the bytes copied in `ms` if each chunk takes `pieceMs`. */
 function copyFor(ms: number, pieceMs: number, piece: Omit<CopiedPiece, "bytes">): number {
   let bytes = 0;
   let pace = freshPace;
@@ -15,7 +15,7 @@ function copyFor(ms: number, pieceMs: number, piece: Omit<CopiedPiece, "bytes">)
   return bytes;
 }
 
-test("a copy keeps to its limit, whatever a piece takes", () => {
+test("a copy keeps to its limit, however long a chunk takes", () => {
   for (const pieceMs of [0, 1, 5]) {
     const bytes = copyFor(10_000, pieceMs, { bytesPerSecondMax: 20 * MIB, hasGuestWritten: false });
     expect(bytes / MIB).toBeGreaterThanOrEqual(195);
@@ -31,7 +31,7 @@ test("without a limit it does not wait, beside a guest that writes it takes half
   expect(busy / MIB).toBeLessThanOrEqual(130);
 });
 
-test("what was not used for a long time is not caught up with", () => {
+test("a long idle time does not allow a long burst", () => {
   const before = notePiece(freshPace, { bytes: MIB, bytesPerSecondMax: MIB, hasGuestWritten: false }, 1_000);
   const after = notePiece(before, { bytes: MIB, bytesPerSecondMax: MIB, hasGuestWritten: false }, 60_000);
   expect(after.nextAtMs).toBeGreaterThanOrEqual(60_950);

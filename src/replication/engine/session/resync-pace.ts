@@ -1,12 +1,12 @@
 /**
- * How fast a copy to the standby goes beside a guest that runs: no faster than it was allowed to, and while the guest writes to
- * its disks at most half of the time.
+ * Resync rate limiter. A copy stays within its configured rate, and runs at most half of the time while the guest
+ * writes to its disks.
  *
- * A copy asks before each piece whether it has to wait, and says afterwards how large the piece was. Time that it left
- * unused may be caught up, but only up to CATCH_UP_MS.
+ * The copy checks before each chunk whether it has to wait, and records the chunk's size afterwards. Unused time may be
+ * made up, but only up to CATCH_UP_MS.
  */
 export type ResyncPace = {
-  /** The next piece may not be copied before this time. */
+  /** The next chunk may not be copied before this time. */
   readonly nextAtMs: number;
   readonly copiedAtMs: number;
 };
@@ -15,7 +15,7 @@ export type CopiedPiece = {
   readonly bytes: number;
   /** The limit of the copy's rate; undefined if there is none. */
   readonly bytesPerSecondMax: number | undefined;
-  /** Whether the guest has written to its disks since the previous piece. */
+  /** Whether the guest has written to its disks since the previous chunk. */
   readonly hasGuestWritten: boolean;
 };
 

@@ -1,4 +1,4 @@
-/** How far a copy to the standby is and how long it will take yet, from what is left of it now and then. */
+/** Resync progress and time estimate, from periodic samples of the remaining bytes. */
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 
 /** Tracks the progress of the copy under way, and whether the next one is to be a full one. */
@@ -22,12 +22,12 @@ export class ResyncWatch {
     return this.#progress;
   }
 
-  /** Whether the next copy is to be of everything, whatever the standby has. */
+  /** True if the next copy must be a full one, whatever the standby has. */
   get isFullWanted(): boolean {
     return this.#isFullWanted;
   }
 
-  /** Whether the copy under way was begun before a full one was asked for. */
+  /** True if the current copy started before a full one was requested. */
   get mustBeginAnew(): boolean {
     return this.#mustBeginAnew;
   }
@@ -46,12 +46,12 @@ export class ResyncWatch {
     return !isStandby;
   }
 
-  /** To be called when a copy is to be made, as soon as it can begin. */
+  /** Call when a copy is scheduled. */
   announce(): void {
     this.#percent = 0;
   }
 
-  /** To be called when a copy begins: it does what was asked for so far. */
+  /** Call when a copy starts, which satisfies all earlier requests. */
   begin(): void {
     this.#mustBeginAnew = false;
   }
@@ -78,7 +78,7 @@ export class ResyncWatch {
 }
 
 export type ResyncProgress = {
-  /** The most there ever was to be copied. */
+  /** The highest remaining size seen. */
   readonly totalBytes: number;
   readonly leftBytes: number;
   readonly seenAtMs: number;

@@ -1,8 +1,8 @@
 /**
- * Every single measurement of an engine in a file, for a benchmark that wants more than quantiles.
+ * Sample log: writes every measurement of an engine to a file, for benchmarks that need more than quantiles.
  *
  * One line a sample: "EPOCH_MS NAME VALUE", appended to DIRECTORY/GUEST-NODE.samples. Samples wait in memory and are written
- * once a second: nothing is written while the guest stands still. Off unless the environment variable TWINRUN_SAMPLES names
+ * once a second: nothing is written while the guest is paused. Off unless the environment variable TWINRUN_SAMPLES names
  * a directory; what a crash leaves unwritten is lost.
  */
 import { appendFile, mkdirSync } from "node:fs";
@@ -12,7 +12,7 @@ const WRITE_EVERY_MS = 1000;
 
 export type RecordSample = (name: string, value: number) => void;
 
-/** Undefined when nobody asked for samples. */
+/** Returns undefined if sampling is disabled. */
 export function openSampleLog(guest: string, node: string): RecordSample | undefined {
   const directory = process.env["TWINRUN_SAMPLES"];
   if (directory === undefined || directory === "") {

@@ -2,7 +2,7 @@ import { expect, test } from "@jest/globals";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 import { type EpochCarrier, SentFrames } from "./sent-frames.ts";
 
-/** A link that takes what it is given when the test says so. */
+/** A fake link that drains when the test allows it. */
 class Link implements EpochCarrier {
   backlogBytes = 0;
   isClosed = false;
@@ -27,7 +27,7 @@ class Link implements EpochCarrier {
 const parts = (text: string): readonly Uint8Array[] => [Buffer.from(text)];
 const onWhole = (): void => undefined;
 
-test("the standby owes an answer from when it has all of the oldest epoch, or takes nothing more of it", () => {
+test("an acknowledgement is outstanding from when the oldest epoch is fully sent, or the standby stops reading", () => {
   const [link, frames] = [new Link(), new SentFrames()];
   frames.send(link, { epoch: 5, parts: parts("write") });
   link.takeAll();
@@ -43,14 +43,14 @@ test("the standby owes an answer from when it has all of the oldest epoch, or ta
 
   frames.send(link, { epoch: 6, parts: parts("next"), onWhole });
   link.takeAll();
-  expect(frames.waitsSinceMs(link)).toBe(owedSinceMs); // A standby that hangs is not excused by what it is sent later.
+  expect(frames.waitsSinceMs(link)).toBe(owedSinceMs); // Later frames do not reset the timer of a hung standby.
   frames.acknowledge(5);
   expect(frames.waitsSinceMs(link)).toBeGreaterThanOrEqual(owedSinceMs);
   link.isClosed = true;
   expect(frames.waitsSinceMs(link)).toBe(-Infinity);
 });
 
-test("what was not acknowledged is sent again, and its time begins anew", () => {
+test("what was not acknowledged is sent again, and its timer restarts", () => {
   const [link, other, frames] = [new Link(), new Link(), new SentFrames()];
   let wholeCount = 0;
   for (const epoch of [5, 6, 7]) {

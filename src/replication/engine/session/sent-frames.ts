@@ -1,11 +1,11 @@
 /**
- * The frames of epochs that the standby has not acknowledged, in the order in which they were sent: to be sent again on another link,
- * and to tell a standby that hangs from one that is being sent much.
+ * Retransmission buffer: the frames of unacknowledged epochs, in send order. It allows resending them on another link,
+ * and distinguishes a hung standby from a large transfer.
  */
 import { type FrameParts } from "../../core/frames.ts";
 import { monotonicMs } from "../../../platform/telemetry/clock.ts";
 
-/** What is needed of a FrameConnection. */
+/** The required subset of FrameConnection. */
 export interface EpochCarrier {
   readonly backlogBytes: number;
   readonly isClosed: boolean;
@@ -16,7 +16,7 @@ export interface EpochCarrier {
 export type SentFrame = {
   readonly epoch: number;
   readonly parts: FrameParts;
-  /** Given with the last frame of an epoch: it has left whole. */
+  /** Set on the last frame of an epoch; called when the epoch is fully sent. */
   readonly onWhole?: (() => void) | undefined;
 };
 

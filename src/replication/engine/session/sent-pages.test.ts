@@ -1,4 +1,4 @@
-/** What a standby makes of deltas equals what the primary had, whatever was written in between. */
+/** Tests that applying the deltas reproduces the primary's memory, whatever was written in between. */
 import { expect, test } from "@jest/globals";
 import { failureWith } from "../../../../test/fixtures/messages.ts";
 import { Random } from "../../../lib/random.ts";
@@ -9,7 +9,7 @@ import { FrameDecoder } from "../../core/frame-decoder.ts";
 import { DeviceStates } from "./device-states.ts";
 import { DeltaBuffer, SentPages, SentState } from "./sent-pages.ts";
 
-/** More than there are places, so that pages push one another out. */
+/** More than the cache holds, so that pages are evicted. */
 const PAGES = 5000;
 
 function writeSomewhere(random: Random, memory: Buffer, page: number): void {
@@ -86,7 +86,7 @@ test("a page that was written with what it held is not sent", () => {
   expect([whole.pageCount, deltas.pageCount]).toEqual([0, 0]);
 });
 
-test("pages that are written in every epoch go whole once, whatever their numbers and whatever else is written", () => {
+test("pages that are written in every epoch are sent in full once, whatever their numbers and whatever else is written", () => {
   const random = new Random(6);
   const hot = Array.from({ length: 500 }, (_, index) => 400 * index + random.below(400));
   const [sent, deltas, whole] = [new SentPages(), new DeltaBuffer(), new PageRuns()];
@@ -139,7 +139,7 @@ test.each([4, 5])("device states of changing length, seed %i", (seed) => {
   expect(deltasCount).toBeGreaterThan(250);
 });
 
-test("a change of a state that is not here is refused", () => {
+test("a delta without its base state is refused", () => {
   const states = new DeviceStates();
   const delta = { rawBytes: 64, masks: Uint32Array.of(1), data: new Uint8Array(64) };
   expect(() => states.derive(delta)).toThrow(failureWith("Error"));

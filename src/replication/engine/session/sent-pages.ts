@@ -1,12 +1,12 @@
 /**
- * What the standby holds of the pages sent lately, so that of a page written again only what changed has to be sent.
+ * Delta encoder: caches recently sent pages, so that only the changed blocks of a rewritten page have to be sent.
  *
  * A guest writes to the same few hundred pages in epoch after epoch and to a few cache lines of each: of 200 dirty pages a
  * tenth of the bytes differ from the epoch before. Comparing 4 KiB takes a microsecond; encrypting, sending, decrypting and
  * writing them takes ten.
  *
- * A page that is not here is sent whole, and takes the place of one that has not been written again for a while (the clock
- * algorithm). What is here is what the stream carried last, acknowledged or not, which is right because the standby applies the
+ * A page that is not cached is sent in full, and evicts one that has not been written again for a while (the clock
+ * algorithm). The cache has what the stream carried last, acknowledged or not, which is right because the standby applies the
  * stream in order and a new session begins with an empty table.
  */
 import { WIRE_BLOCK_BYTES } from "../../core/frames.ts";
@@ -16,14 +16,14 @@ import { PAGE_BYTES } from "../../../platform/memory/ram-blocks.ts";
 const BLOCK_WORDS = WIRE_BLOCK_BYTES / 8;
 const PAGE_WORDS = PAGE_BYTES / 8;
 const STATE_MASK_BLOCKS = 32;
-/** The table has room for 8 MiB of pages. A guest that writes little touches little of that memory. */
+/** The cache holds 8 MiB of pages. A guest that writes little touches little of that memory. */
 const PLACES = 2048;
 
 /** Deltas of one epoch in memory that is used again; see `pageDeltas` in replication/core/frames.ts. */
 export class DeltaBuffer {
   pages = new Uint32Array(512);
   masks = new Uint32Array(1024);
-  /** Untouched memory costs nothing, so it has room for the worst case. */
+  /** Untouched memory costs nothing, so it is sized for the worst case. */
   data = Buffer.allocUnsafeSlow(1024 * 1024);
   words = wordsOf(this.data);
   pageCount = 0;
@@ -49,7 +49,7 @@ type EpochPages = { readonly pages: Buffer; readonly words: BigInt64Array };
 export class SentPages {
   readonly #placeOf = new Map<number, number>();
   readonly #pageAt = new Float64Array(PLACES).fill(-1);
-  /** 1 where the page was written again since the hand last passed its place. */
+  /** 1 where the page was written again since the hand last passed its slot. */
   readonly #isUsed = new Uint8Array(PLACES);
   readonly #sent = new BigInt64Array(PLACES * PAGE_WORDS);
   readonly #sentBytes = Buffer.from(this.#sent.buffer);
@@ -128,8 +128,9 @@ export class SentState {
   readonly changes = new DeltaBuffer();
 
   /**
-   * Takes the state of an epoch. True: `masks` and `changes` hold what differs from the one before. False: there is none
-   * of the same length, send it whole. `state` has whole blocks of memory behind its last byte.
+   * Compares an epoch's device state with the previous one. If it returns true, `masks` and `changes` hold the
+   * difference; if false, the length has changed and the state must be sent in full. The buffer must extend to a block
+   * boundary.
    */
   compare(state: Buffer, stateBytes: number): boolean {
     const blocks = Math.ceil(stateBytes / WIRE_BLOCK_BYTES);

@@ -1,5 +1,5 @@
 /**
- * The ends of a session between real hosts: replication.ts copies the guest that runs here and sends its epochs, reception.ts
+ * Session endpoints on real hosts: replication.ts copies the guest that runs here and sends its epochs, reception.ts
  * writes into the QEMU that waits here.
  */
 import { setTimeout as sleep } from "node:timers/promises";
@@ -43,16 +43,16 @@ export type HostSessionEndsOptions = {
   readonly contract: () => CheckpointContract;
   readonly linkShare: () => number | undefined;
   readonly stall: Pick<PrimaryStall, "shouldFailOver">;
-  /** Called when the guest is lost and another side can go on. */
+  /** Called when the guest is lost and the standby can take over. */
   readonly onGuestFailed: (why: string) => void;
-  /** Called when people have to know at once. */
+  /** Called when a problem must be reported immediately. */
   readonly onTrouble: () => void;
   readonly keepsDevices: (guest: Guest) => Promise<boolean>;
 };
 
 export class HostSessionEnds implements SessionEnds<Replication, Reception> {
   readonly #options: HostSessionEndsOptions;
-  /** The disks of the primary that said hello last. */
+  /** The disks in the primary's latest hello. */
   #peerDisks: MachineLayout["disks"] = [];
 
   constructor(options: HostSessionEndsOptions) {
@@ -105,7 +105,7 @@ export class HostSessionEnds implements SessionEnds<Replication, Reception> {
     return this.#options.attached.whenReady();
   }
 
-  /** The next session begins as soon as this one has ended: a disk that cannot be read is left alone first. */
+  /** Backs off after a disk read error, because the next session would start immediately. */
   async whenCopyFailed(error: unknown): Promise<void> {
     const { disks, onTrouble } = this.#options;
     if (error instanceof DiskReadFailure) {
@@ -144,7 +144,7 @@ export class HostSessionEnds implements SessionEnds<Replication, Reception> {
       return undefined;
     }
     recovery.openDisks({
-      // Ours may be larger than what the guest has of it.
+      // The local disk may be larger than the guest's.
       disks: attached.standbyDisks.map(({ id, bytes, path }) => {
         const theirs = this.#peerDisks.find((disk) => disk.id === id)?.bytes;
         return { id, bytes: theirs ?? bytes, path };
@@ -197,7 +197,7 @@ function describeWaiting({ found, memory, machine, disks }: Guest): WaitingQemu 
   return { pid, startTime, memory, qemuVersion: machine.qemuVersion, machineType: machine.type, drives };
 }
 
-/** Gives a frame that came over the session's link to the end of the session. */
+/** Dispatches a frame from the session's link to its consumer. */
 export function deliver(
   frame: Frame,
   { replication, reception }: Pick<Sessions, "replication" | "reception">,

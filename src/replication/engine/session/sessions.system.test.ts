@@ -20,7 +20,7 @@ function openSessions(ends: object, now: { session: string }): Sessions {
   });
 }
 
-test("a copy does not begin without mirrors that were lost while the session before came to its end", async () => {
+test("a copy does not begin without mirrors that were lost while the previous session was ending", async () => {
   const settled = Promise.withResolvers<undefined>();
   const mirrors = Promise.withResolvers<undefined>();
   let ready: Promise<unknown> = Promise.resolve();
@@ -55,7 +55,7 @@ test("a copy does not begin without mirrors that were lost while the session bef
 test.each([
   [false, [{ session: "1", epoch: 7 }]],
   [true, []],
-])("the next engine is told what the memory holds, unless that is torn (%s)", async (tears, expected) => {
+])("the next engine gets the held checkpoint, unless the memory is torn (%s)", async (tears, expected) => {
   const kept: object[] = [];
   const reception = { isTorn: false, end: () => void (reception.isTorn = tears) };
   const ends = { openStandby: () => reception, keepHolding: async (holding: object) => void kept.push(holding) };

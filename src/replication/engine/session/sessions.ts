@@ -1,8 +1,8 @@
 /**
- * Holds the current session with the other side: what is sent to a standby, or received from a primary. There is at
- * most one end of one session at any time; what comes too late for its session has no effect.
+ * Session manager: holds this side's endpoint of the current replication session. There is at most one at a time, and
+ * events of an earlier session are ignored.
  *
- * The ends themselves are replication.ts and reception.ts (see session-ends.ts); the simulator has its own.
+ * The endpoints are replication.ts and reception.ts (see session-ends.ts); the simulator has its own.
  */
 import { type Holding, type SyncBasis } from "../../core/messages.ts";
 import { type EffectOf, type Performers, type Side, type SideEvent } from "../../core/side-state.ts";
@@ -13,13 +13,11 @@ import { type Reception } from "./reception.ts";
 import { type Replication, type ReplicationEvents } from "./replication.ts";
 import { type ResyncWatch } from "./resync-progress.ts";
 
-/** What is needed of the primary's end. */
 export type PrimaryEnd = Pick<
   Replication,
   "session" | "startEpochs" | "startWrites" | "captureFinal" | "release" | "end" | "settle"
 > & { readonly copies: Pick<FirstCopy, "copy" | "copyMemory" | "leftBytes"> };
 
-/** What is needed of the standby's end. */
 export type StandbyEnd = Pick<Reception, "commit" | "discardStaged" | "end" | "isBootOnly" | "isTorn">;
 
 export type PrimaryEvents = Pick<ReplicationEvents, "onCounted" | "onCopied" | "onCaptured" | "onBroken">;
@@ -31,19 +29,19 @@ export type StandbyEvents = {
 /** A session, and the link that it begins on. */
 export type SessionStart = { readonly session: string; readonly link: string };
 
-/** Makes the ends of sessions, for an engine or for the simulator. */
+/** Factory of session endpoints, for an engine or for the simulator. */
 export type SessionEnds<Primary, Standby> = {
-  /** Returns what opens the primary's end; undefined when there is nothing to copy, or the link is down by now. */
+  /** Returns a function that opens the primary's end; undefined when there is nothing to copy, or the link is down by now. */
   readonly preparePrimary: (start: SessionStart, events: PrimaryEvents) => (() => Primary) | undefined;
   /** Resolves when a copy may begin: every write of the guest is seen from then on. */
   readonly whenReady: () => Promise<void>;
   /** Resolves when another copy may be tried. */
   readonly whenCopyFailed: (error: unknown) => Promise<void>;
-  /** Sends everything from epoch `from` on over another link. When that is down the machine will hear of it. */
+  /** Sends everything from epoch `from` on over another link. If that is down, the state machine gets an event. */
   readonly resume: (end: Primary, link: string, from: number) => void;
   /** Opens the standby's end; undefined when there is no QEMU to write to, or the link is down by now. */
   readonly openStandby: (start: SessionStart, ram: SyncBasis, events: StandbyEvents) => Standby | undefined;
-  /** Leaves a note for the next engine, which finds this QEMU waiting. */
+  /** Saves the held checkpoint for the next engine, which finds this QEMU waiting. */
   readonly keepHolding: (holding: Holding) => Promise<void>;
   readonly closeLink: (link: string) => void;
 };
@@ -52,7 +50,7 @@ export type SessionsOptions<Primary, Standby> = {
   readonly ends: SessionEnds<Primary, Standby>;
   readonly log: Log;
   readonly resync: ResyncWatch;
-  /** What stands in the way, by component. */
+  /** User-facing problems, by component. */
   readonly problems: Map<string, string>;
   readonly side: () => Side;
   readonly post: (event: SideEvent) => void;
@@ -65,7 +63,7 @@ export class Sessions<Primary extends PrimaryEnd = Replication, Standby extends 
   #replication: Primary | undefined;
   #reception: Standby | undefined;
   #lastReception: Standby | undefined;
-  /** Resolves when the session before has noted all that the standby lacks. */
+  /** Resolves when the previous session has marked everything that the standby is missing. */
   #settled: Promise<void> = Promise.resolve();
 
   constructor(options: SessionsOptions<Primary, Standby>) {
@@ -117,22 +115,22 @@ export class Sessions<Primary extends PrimaryEnd = Replication, Standby extends 
     },
   };
 
-  /** The end of the session on a primary. */
+  /** The primary's endpoint. */
   get replication(): Primary | undefined {
     return this.#replication;
   }
 
-  /** The end of the session on a standby. */
+  /** The standby's endpoint. */
   get reception(): Standby | undefined {
     return this.#reception;
   }
 
-  /** What a takeover could go on from; it outlives its session. */
+  /** The state from which a takeover would resume. It outlives its session. */
   get lastReception(): Standby | undefined {
     return this.#lastReception;
   }
 
-  /** To be called now and then: notes how far a copy under way is. */
+  /** Samples the progress of the current copy. Call periodically. */
   observe(): void {
     if (this.#replication !== undefined && ["syncing", "handingOver"].includes(stateName(this.#options.side()))) {
       this.#options.resync.observe(this.#replication.copies.leftBytes);
@@ -146,13 +144,13 @@ export class Sessions<Primary extends PrimaryEnd = Replication, Standby extends 
     }
   }
 
-  /** Ends the reception: the guest runs on what was received, or its QEMU is let go. */
+  /** Ends the reception: the guest runs on what was received, or its QEMU is released. */
   endReception(): void {
     this.#reception?.end();
     this.#reception = undefined;
   }
 
-  /** Ends whatever session there is, because QEMU is let go. */
+  /** Ends whatever session there is, because QEMU is released. */
   endAll(): void {
     this.#endReplication(0);
     this.endReception();
@@ -219,7 +217,7 @@ export class Sessions<Primary extends PrimaryEnd = Replication, Standby extends 
   #copyMemory(session: string): void {
     const { log, problems, resync } = this.#options;
     this.#replication?.copies.copyMemory().catch((error: unknown) => {
-      log.warn({ error, session }, "the guest's memory could not be copied");
+      log.warn({ error, session }, "the VM's memory could not be copied");
       problems.set("sync", error instanceof Error ? error.message : String(error));
       this.fail();
     });
@@ -241,7 +239,7 @@ export class Sessions<Primary extends PrimaryEnd = Replication, Standby extends 
         await ends.keepHolding(holding);
       }
     } catch (error) {
-      log.warn({ error }, "the next engine gets everything copied anew");
+      log.warn({ error }, "cannot save the held checkpoint; the next engine needs a full copy");
     }
     post({ tag: "holdingKept" });
   }
@@ -255,7 +253,7 @@ export class Sessions<Primary extends PrimaryEnd = Replication, Standby extends 
         post({ tag: "epochHeld", session, epoch });
       },
       onFailed: (reason) => {
-        log.error({ reason }, "what the primary sent cannot be applied");
+        log.error({ reason }, "cannot apply the data from the primary");
         post({ tag: "applyFailed", session, reason });
       },
     };

@@ -4,7 +4,7 @@ import { noStateTimes, noteState, type StateTimes } from "./state-times.ts";
 /** The guest's clock began when this host's read 500,000 ms. */
 const CONSTANT_MS = 500_000;
 
-/** How much later than it was each state seems to have been taken. */
+/** Returns the error of each state's estimated capture time. */
 function listErrors(
   states: readonly { readonly takenAtMs: number; readonly wayMs: number; readonly pausedMs?: number }[],
 ): number[] {
@@ -19,20 +19,20 @@ function listErrors(
 const every25Ms = (count: number, wayMs: (index: number) => number): { takenAtMs: number; wayMs: number }[] =>
   Array.from({ length: count }, (_, index) => ({ takenAtMs: 600_000 + 25 * index, wayMs: wayMs(index) }));
 
-describe("when a state was taken", () => {
-  test("one that was long on its way counts as taken when it was, but for the way of the quickest", () => {
+describe("the estimated capture time of a state", () => {
+  test("is off only by the shortest transit time, even for a delayed state", () => {
     const errors = listErrors(every25Ms(1000, (index) => (index % 100 === 99 ? 800 : 2 + (index % 7))));
     expect(errors[0]).toBe(2);
     expect(errors.slice(1).every((error) => error === 2)).toBe(true);
   });
 
-  test("the quickest is forgotten after ten seconds: the hosts' clocks drift apart", () => {
+  test("forgets the shortest transit time after ten seconds, because the hosts' clocks drift", () => {
     const errors = listErrors(every25Ms(1000, (index) => (index === 0 ? 1 : 5)));
     expect(errors.slice(0, 200).every((error) => error === 1)).toBe(true);
     expect(errors.slice(401).every((error) => error === 5)).toBe(true);
   });
 
-  test("after a pause by a person nothing seems older than two seconds, and soon all is as before", () => {
+  test("is at most two seconds old after a manual pause, and soon recovers", () => {
     const states = every25Ms(1000, () => 3).map((state, index) =>
       index < 100 ? state : { ...state, takenAtMs: state.takenAtMs + 60_000, pausedMs: 60_000 },
     );
@@ -42,7 +42,7 @@ describe("when a state was taken", () => {
     expect(errors.slice(-500).every((error) => error === 3)).toBe(true);
   });
 
-  test("a state that tells no clock was taken when it arrived", () => {
+  test("is the arrival time if the state has no clock", () => {
     expect(noteState(noStateTimes, { clockMs: undefined, atMs: 7 })).toEqual({ times: noStateTimes, takenAtMs: 7 });
   });
 });

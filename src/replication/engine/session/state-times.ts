@@ -7,8 +7,8 @@
  * taken for the constant. The remaining error is the transit time of the quickest state. No two hosts' clocks are
  * compared.
  *
- * A pause by a person changes the constant. While the old one is remembered, a state seems to have been in transit
- * longer than it was; ON_ITS_WAY_MS_MAX limits that error.
+ * A manual pause changes the constant. While the old one is remembered, a state seems to have been in transit
+ * longer than it was; `ON_ITS_WAY_MS_MAX` limits that error.
  */
 export type StateTimes = {
   /**
@@ -19,7 +19,7 @@ export type StateTimes = {
   readonly sinceMs: number;
 };
 export type ArrivedState = {
-  /** What the guest's clock read; undefined when the state does not tell. */
+  /** The guest's clock reading; undefined if the state has none. */
   readonly clockMs: number | undefined;
   readonly atMs: number;
 };

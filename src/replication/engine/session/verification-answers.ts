@@ -1,10 +1,10 @@
 /**
- * The standby's end of a verification: hashes of what it holds at an epoch, right after that epoch was applied and before a
- * later one changes it.
+ * Verification responder on the standby: hashes its data as of an epoch, after that epoch is applied and before a later
+ * one changes it.
  *
- * The first chunk is certain to be in time: memory is read in the turn in which the epoch's last page is written, a disk once
- * its writes are there and before later ones are. The rest follows chunk by chunk until an epoch comes that changes it; the
- * answer is as long as it got.
+ * The first chunk is always in time: memory is read in the turn in which the epoch's last page is written, and a disk
+ * between that epoch's writes and later ones. Further chunks follow until an epoch changes the unread part, so the
+ * response may be shorter than requested.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type GuestMemory } from "../../../platform/memory/guest-memory.ts";
@@ -30,9 +30,8 @@ export type VerificationAnswersOptions = {
 
 type Answer = {
   readonly wanted: Wanted;
-  /** Where the part begins that has not been read yet. */
   restOffset: number;
-  /** Whether the unread part has changed since the wanted epoch, which ends the answer. */
+  /** True once the unread part has changed since the requested epoch, which ends the response. */
   isOver: boolean;
 };
 
@@ -83,7 +82,7 @@ export class VerificationAnswers {
     }
   }
 
-  /** Drops the request and the answer under way. */
+  /** Drops the request and the response in progress. */
   end(): void {
     this.#wanted = undefined;
     if (this.#answer !== undefined) {
@@ -141,7 +140,7 @@ export class VerificationAnswers {
   #hashDisk(index: number, offset: number, bytes: number): Promise<Buffer> {
     const disk = this.#options.disks[index];
     if (disk === undefined) {
-      return Promise.reject(new Error(`hashes wanted of disk ${index}, which this side does not have`));
+      return Promise.reject(new Error(`hashes requested for disk ${index}, which this replica does not have`));
     }
     const { file, isDevice } = disk;
     const run = { first: offset / GRANULE_BYTES, count: Math.ceil(bytes / GRANULE_BYTES) };

@@ -1,15 +1,15 @@
 /**
- * What a part of the guest's memory or of a disk holds at one epoch, although it is read beside the running guest.
+ * Verification image: a snapshot of part of the guest's memory or of a disk at one epoch, built while the guest runs.
  *
- * What was read may be torn, or old by the time of the epoch. So whatever the guest writes from then on is laid over it: writes
- * to disks as they enter the stream, pages as each checkpoint has copied them. Once the image is sealed, between two epochs, it
- * holds exactly what the guest had there.
+ * The data that is read may be torn, or stale by the time of the epoch. So all later guest writes are applied over it:
+ * disk writes as they enter the stream, and pages as each checkpoint copies them. Once the image is sealed between two
+ * epochs, it equals the guest's data exactly.
  */
 import { hash } from "node:crypto";
 import { allocateAligned } from "../../../platform/memory/block-device.ts";
 import { DISK_HASH_BYTES, type VerifiedPart, verifiedUnitBytes } from "../../core/frames.ts";
 
-/** The size of one read, which takes about 2 ms of processor time including its hashes. */
+/** The size of one read, which takes about 2 ms of CPU time including its hashes. */
 export const CHUNK_BYTES = 1024 * 1024;
 
 const ZEROS = Buffer.alloc(64 * 1024);
@@ -39,7 +39,7 @@ type Write = {
 /** Fills `target` with what is at `offset`; false: nothing but zeros, and `target` may hold anything. */
 export type ReadPart = (offset: number, target: Buffer) => Promise<boolean> | boolean;
 
-/** Memory for images, used again by the next one. */
+/** Pool of chunk buffers, shared by consecutive images. */
 export class ChunkStore {
   readonly #spare: Buffer[] = [];
 
@@ -61,7 +61,7 @@ export class VerificationImage {
   readonly #store: ChunkStore;
   /** The chunks in order; undefined stands for a chunk of zeros. */
   readonly #chunks: (Buffer | undefined)[] = [];
-  /** What the guest has written to the chunk that is being read, since that began. */
+  /** Guest writes to the current chunk since its read began. */
   #missed: Write[] | undefined;
   #isSealed = false;
   readonly #changed = new Set<number>();
@@ -76,7 +76,6 @@ export class VerificationImage {
     return this.#part;
   }
 
-  /** How many bytes of the part have been read. */
   get readBytes(): number {
     return Math.min(this.#part.bytes, this.#chunks.length * CHUNK_BYTES);
   }
@@ -89,7 +88,7 @@ export class VerificationImage {
     return this.#isSealed;
   }
 
-  /** How many bytes the chunks with data take; holes take none. */
+  /** Memory used by the chunks with data; holes take none. */
   get keptBytes(): number {
     return this.#chunks.filter((chunk) => chunk !== undefined).length * CHUNK_BYTES;
   }
@@ -118,7 +117,7 @@ export class VerificationImage {
     this.#part = { ...this.#part, bytes: this.readBytes };
   }
 
-  /** The guest has written to the area. */
+  /** Applies a guest write to the area. */
   write(write: Write): void {
     const from = Math.max(write.offset, this.#part.offset);
     const to = Math.min(write.offset + write.bytes, this.#part.offset + this.#part.bytes);
@@ -142,7 +141,7 @@ export class VerificationImage {
     }
   }
 
-  /** Freezes the content. Later writes are only noted, for `hasChanged`. */
+  /** Freezes the content. Later writes are only recorded, for `hasChanged`. */
   seal(): void {
     this.#isSealed = true;
   }
@@ -152,7 +151,7 @@ export class VerificationImage {
     return this.#changed.has(offset);
   }
 
-  /** What is at `offset`, where a chunk begins; undefined: zeros. */
+  /** Returns the chunk that starts at `offset`; undefined if it is all zeros. */
   chunkAt(offset: number): Buffer | undefined {
     const index = (offset - this.#part.offset) / CHUNK_BYTES;
     const chunk = this.#chunks[index];

@@ -23,7 +23,7 @@ const differ = (unit: number, change: Partial<Difference> = {}): Difference => (
   ...change,
 });
 
-/** Looks at what is planned, each time with the next list of differences, and then with none to the end. */
+/** Runs the planned comparisons, each with the next list of differences, and then without differences to the end. */
 function lookThrough(
   start: VerificationState,
   looks: readonly (readonly Difference[])[],
@@ -107,7 +107,7 @@ test("memory and disks come one after the other, in parts, as far as the standby
   expect(percentVerified(state)).toBe(100);
 });
 
-test("what the standby had no time for stays in doubt", () => {
+test("units that the standby had no time to hash stay suspect", () => {
   const doubted = noteLook(startVerification([memory]), {
     part: { area: MEMORY_AREA, offset: 0, bytes: memory.bytes },
     comparedBytes: memory.bytes,
@@ -119,7 +119,7 @@ test("what the standby had no time for stays in doubt", () => {
   expect([...state.doubts.keys()]).toEqual([7 * page]);
 });
 
-test("a standby that is wrong all over gets it bit by bit", () => {
+test("a standby that differs everywhere is repaired in small batches", () => {
   const pages = 3_000;
   const all = Array.from({ length: pages }, (_, unit) => differ(unit));
   let state = startVerification([{ ...memory, bytes: pages * page }]);

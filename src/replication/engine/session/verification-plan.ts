@@ -1,16 +1,15 @@
 /**
- * Decides which part of the guest is compared with its standby next, and what becomes of what differs. Pure: it takes
- * what a look has found, and returns the next state and what is to be copied again. A unit is a page of memory, or 64
- * KiB of a disk.
+ * Verification planner: decides which part of the guest is compared with its standby next, and how to treat differences. Pure:
+ * it takes the result of a comparison, and returns the next state and the units to copy again. A unit is a page of memory, or
+ * 64 KiB of a disk.
  *
- *   unseen --equal--> done          doubted --equal--> done            copiedAgain --equal--> done, and it was a fault
- *          --differs-> doubted              --differs-> copiedAgain                --differs-> done, and the standby is wrong
+ *   unseen --equal--> done          suspect --equal--> done            copiedAgain --equal--> done, and it was a fault
+ *          --differs-> suspect              --differs-> copiedAgain                --differs-> done, and the standby is wrong
  *
- * Nothing is called a fault before it was seen twice. A range that the guest has discarded has no defined content and
- * may differ: it is copied again, so that it counts the next time. Where the guest wrote during a look that could not
- * stop it (`isCertain` is false), a difference proves nothing, and the unit is looked at again. If that never ends, it
- * is copied again as well: a unit that is equal only after the copy was a fault, and one that is never equal counts as
- * unknown.
+ * A difference is a fault only if seen twice. A range that the guest has discarded has no defined content and may differ: it
+ * is copied again, so that it counts the next time. If the guest wrote to a unit during a comparison (`isCertain` is false), a
+ * difference is inconclusive and the unit is compared again. If that keeps happening, it is copied again as well: a unit that is
+ * equal only after the copy was a fault, and one that is never equal counts as unknown.
  */
 import { type VerifiedPart, verifiedUnitBytes } from "../../core/frames.ts";
 
@@ -27,13 +26,13 @@ export type AreaFindings = {
   readonly differingBytes: number;
   /** The bytes that still differed after they were copied again. */
   readonly leftBytes: number;
-  /** The bytes that the guest wrote to during every look, so that they could not be judged. */
+  /** The bytes that the guest wrote to during every comparison, so that the result is unknown. */
   readonly unknownBytes: number;
 };
 
 type Doubt = {
-  /** copiedToTell: it differed at every look, with writes of the guest each time. */
-  readonly stage: "doubted" | "copiedAgain" | "copiedToTell";
+  /** `copiedUncertain`: it differed in every comparison, but the guest wrote to it each time. */
+  readonly stage: "suspect" | "copiedAgain" | "copiedUncertain";
   readonly looksCount: number;
 };
 
@@ -42,9 +41,9 @@ export type VerificationState = {
   readonly findings: readonly AreaFindings[];
   /** The index in `areas` of the area that is being compared. */
   readonly index: number;
-  /** The area has been compared up to this offset, apart from the units in doubt. */
+  /** The area has been compared up to this offset, apart from the suspect units. */
   readonly offset: number;
-  /** The units in doubt, by their offsets. */
+  /** The suspect units, by their offsets. */
   readonly doubts: ReadonlyMap<number, Doubt>;
 };
 
@@ -57,15 +56,17 @@ export type Difference = {
 
 export type Look = {
   readonly part: VerifiedPart;
-  /** How much was compared from the beginning of the part; the standby may have had no time for the rest. */
+  /** The bytes compared from the beginning of the part; the standby may have had no time for the rest. */
   readonly comparedBytes: number;
   readonly differences: readonly Difference[];
 };
 
 const NOTHING: AreaFindings = { differingBytes: 0, leftBytes: 0, unknownBytes: 0 };
-/** Limits what one look copies again, because it is copied while the guest stands still, or beside its disk writes. */
+/**
+ * Limits what one comparison copies again, because that happens while the guest is paused, or competes with its disk writes.
+ */
 const COPIED_AT_ONCE_BYTES = 4 * 1024 * 1024;
-/** How often a unit that the guest keeps writing to is looked at before it is copied again, or given up. */
+/** Number of comparisons of a unit that the guest keeps writing to, before it is copied again or counted as unknown. */
 const LOOKS_MAX = 8;
 
 export function startVerification(areas: readonly VerifiedArea[]): VerificationState {
@@ -74,7 +75,7 @@ export function startVerification(areas: readonly VerifiedArea[]): VerificationS
 }
 
 /**
- * Returns the next part, of at most `bytesMax`: from the first doubt on, or else the next unseen part. Returns
+ * Returns the next part, of at most `bytesMax`: from the first suspect on, or else the next unseen part. Returns
  * undefined when all was compared.
  */
 export function planPart(state: VerificationState, bytesMax: number): VerifiedPart | undefined {
@@ -118,7 +119,7 @@ export function noteLook(
   return { state: skipFinished(after), copyAgain: judged.copyAgain };
 }
 
-/** Collects the changes of one look. It is mutable, but never leaves `noteLook`. */
+/** Collects the changes of one comparison. It is mutable, but never leaves `noteLook`. */
 class JudgedUnits {
   readonly doubts: Map<number, Doubt>;
   readonly copyAgain: number[] = [];
@@ -134,7 +135,7 @@ class JudgedUnits {
   }
 
   noteEqual(offset: number): void {
-    if (this.doubts.get(offset)?.stage === "copiedToTell") {
+    if (this.doubts.get(offset)?.stage === "copiedUncertain") {
       this.#add("differingBytes", offset);
     }
     this.doubts.delete(offset);
@@ -143,28 +144,28 @@ class JudgedUnits {
   note({ offset, isCertain, isDiscarded }: Difference): void {
     const { stage, looksCount } = this.doubts.get(offset) ?? { stage: "unseen", looksCount: 0 };
     if (!isCertain) {
-      this.#lookAgain(offset, stage === "unseen" ? "doubted" : stage, looksCount + 1);
+      this.#lookAgain(offset, stage === "unseen" ? "suspect" : stage, looksCount + 1);
     } else if (stage === "copiedAgain") {
       this.doubts.delete(offset);
       this.#add("leftBytes", offset);
     } else if (isDiscarded && this.#hasRoom()) {
       this.copyAgain.push(offset);
-      this.doubts.set(offset, { stage: "doubted", looksCount });
+      this.doubts.set(offset, { stage: "suspect", looksCount });
     } else if (stage !== "unseen" && !isDiscarded && this.#hasRoom()) {
       this.copyAgain.push(offset);
       this.doubts.set(offset, { stage: "copiedAgain", looksCount: 0 });
       this.#add("differingBytes", offset);
     } else {
-      this.doubts.set(offset, { stage: "doubted", looksCount });
+      this.doubts.set(offset, { stage: "suspect", looksCount });
     }
   }
 
   #lookAgain(offset: number, stage: Doubt["stage"], looksCount: number): void {
     if (looksCount < LOOKS_MAX) {
       this.doubts.set(offset, { stage, looksCount });
-    } else if (stage === "doubted" && this.#hasRoom()) {
+    } else if (stage === "suspect" && this.#hasRoom()) {
       this.copyAgain.push(offset);
-      this.doubts.set(offset, { stage: "copiedToTell", looksCount: 0 });
+      this.doubts.set(offset, { stage: "copiedUncertain", looksCount: 0 });
     } else {
       this.doubts.delete(offset);
       this.#add("unknownBytes", offset);

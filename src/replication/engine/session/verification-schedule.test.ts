@@ -5,7 +5,7 @@ const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 const nowMs = Date.parse("2026-01-31T08:30:00Z");
 
-test("a guest has one turn in each period, whoever asks and when", () => {
+test("a guest has one slot in each period, whenever it is computed", () => {
   const first = latestTurnMs("web", DAY_MS, nowMs);
   expect(first).toBeLessThanOrEqual(nowMs);
   expect(latestTurnMs("web", DAY_MS, first)).toBe(first);
@@ -13,7 +13,7 @@ test("a guest has one turn in each period, whoever asks and when", () => {
   expect(latestTurnMs("web", DAY_MS, first + DAY_MS)).toBe(first + DAY_MS);
 });
 
-test("the turns of a node's guests are spread over the period", () => {
+test("the slots of a node's guests are spread over the period", () => {
   const hours = new Set(
     Array.from({ length: 50 }, (_, index) =>
       Math.floor((nowMs - latestTurnMs(`guest-${index}`, DAY_MS, nowMs)) / HOUR_MS),

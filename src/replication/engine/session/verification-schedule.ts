@@ -1,6 +1,6 @@
 /**
- * When a guest's turn to be verified is: once in every period of the schedule, at a moment that follows from its name, so that the
- * guests of a node do not all begin at once, whenever their engines were started.
+ * Verification schedule: one slot per period for each guest, at an offset hashed from its name, so that a node's guests
+ * do not all start at once, whenever their engines started.
  */
 import { createHash } from "node:crypto";
 import { parseDuration } from "../../../lib/duration.ts";
@@ -21,7 +21,7 @@ export function isVerificationDue(guest: string, every: string | undefined, sinc
   return since.lastAtMs < latestTurnMs(guest, everyMs, since.nowMs);
 }
 
-/** The last moment before `nowMs` at which the guest's turn came. */
+/** The guest's latest slot before `nowMs`. */
 export function latestTurnMs(guest: string, everyMs: number, nowMs: number): number {
   const shareOfPeriod = createHash("sha256").update(guest).digest().readUInt32BE(0) / 2 ** 32;
   const shiftMs = Math.floor(shareOfPeriod * everyMs);

@@ -46,7 +46,7 @@ const startWatch = (asked?: string): VerificationWatch =>
     teller: new FaultReporter((message) => told.push(message)),
   });
 
-/** A session whose verifications end as they are told to. */
+/** A fake session whose verifications the test completes. */
 function playSession(): { readonly replication: Replication; readonly ends: ((how: Verified | Error) => void)[] } {
   const ends: ((how: Verified | Error) => void)[] = [];
   const verify = (): unknown => ({
@@ -71,7 +71,7 @@ const momentOf = (replication: Replication, change: Partial<VerificationMoment> 
   ...change,
 });
 
-test("a wish is met once, and told with its word", async () => {
+test("a request is served once, and reported with its token", async () => {
   const { replication, ends } = playSession();
   const watch = startWatch("of before");
   watch.hear("of before", false);
@@ -89,7 +89,7 @@ test("a wish is met once, and told with its word", async () => {
   expect(startWatch("now").report).toEqual(watch.report);
 });
 
-test("what differed is a fault of the other node, and over when it was mended", async () => {
+test("a difference is a fault of the other node, which ends when it is repaired", async () => {
   const { replication, ends } = playSession();
   const watch = startWatch();
   watch.hear("first", false);
@@ -109,7 +109,7 @@ test("what differed is a fault of the other node, and over when it was mended", 
   expect(told.filter(({ tag }) => tag === "repaired").length).toBe(1);
 });
 
-test("a guest has its turn by the schedule, and a wish that comes meanwhile is met by it", async () => {
+test("a scheduled verification also serves a request that arrives meanwhile", async () => {
   const { replication, ends } = playSession();
   const watch = startWatch();
   const moment = momentOf(replication, { every: "1ms" });
@@ -121,7 +121,7 @@ test("a guest has its turn by the schedule, and a wish that comes meanwhile is m
   expect(watch.report?.last?.asked).toBe("now");
 });
 
-describe("one that does not come to its end", () => {
+describe("an unfinished verification", () => {
   test("says why, keeps the last result, and waits before the schedule tries again", async () => {
     const { replication, ends } = playSession();
     const watch = startWatch();
@@ -141,7 +141,7 @@ describe("one that does not come to its end", () => {
     expect(ends.length).toBe(2);
   });
 
-  test("is told by the next engine", () => {
+  test("is reported by the next engine", () => {
     const { replication } = playSession();
     const watch = startWatch();
     watch.hear("now", false);
@@ -149,7 +149,7 @@ describe("one that does not come to its end", () => {
     expect(startWatch("now").report).toMatchObject({ percent: null, refusal: { asked: "now" } });
   });
 
-  test("a standby hears a wish and does not meet it, not even after a takeover", () => {
+  test("a standby ignores a request, even after a takeover", () => {
     const { replication, ends } = playSession();
     const watch = startWatch();
     watch.hear("now", true);

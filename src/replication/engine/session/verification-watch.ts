@@ -1,9 +1,9 @@
 /**
- * When the standby is compared with the guest, and what came of it: once for each wish of a person, and by the schedule of the
- * guest.
+ * Verification controller: compares the standby with the guest once per user request and on the guest's schedule, and
+ * reports the result.
  *
- * What was found last is kept in the guest's run directory as verification.json, so that neither the schedule nor the result
- * depends on the life of an engine.
+ * The last result is stored as verification.json in the guest's run directory, so that the schedule and the result
+ * survive an engine restart. Its field `asked` is the token of the request.
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -43,27 +43,25 @@ export type VerificationMoment = {
 };
 
 type Kept = Omit<VerificationReport, "percent"> & {
-  /** Since when this side waits for the guest's next turn. */
+  /** The time since which this side has been waiting for the guest's next slot. */
   readonly sinceMs: number;
   /** The verification under way, so that the next engine can report it if this one ends first. */
   readonly underWay?: { readonly asked?: string | undefined } | undefined;
 };
 
-/** How long the schedule waits after a verification that did not finish. */
+/** Delay of the schedule after a verification that did not finish. */
 const REST_MS = 60_000;
 
 export class VerificationWatch {
   readonly #options: VerificationWatchOptions;
   readonly #path: string;
   #kept: Kept;
-  /** The last wish that was heard. */
   #heard: string | undefined;
-  /** The wish that was not met yet. */
   #asked: string | undefined;
   #running: Verification | undefined;
   #runsFor: string | undefined;
   #notBeforeMs = 0;
-  /** When a stored time from the future was first noticed. It replaces that time, so the next turn is not skipped. */
+  /** When a stored time from the future was first noticed. It replaces that time, so the next slot is not skipped. */
   #futureSeenAtMs = Infinity;
 
   constructor(options: VerificationWatchOptions) {
@@ -73,11 +71,11 @@ export class VerificationWatch {
     this.#kept = readKept(this.#path) ?? { sinceMs: Date.now() };
     const { underWay } = this.#kept;
     if (underWay !== undefined) {
-      this.#refuse("the engine was started anew meanwhile: ask again", underWay.asked);
+      this.#refuse("the engine was restarted meanwhile: try again", underWay.asked);
     }
   }
 
-  /** Undefined where there is nothing to say. */
+  /** Undefined if there is nothing to report. */
   get report(): VerificationReport | undefined {
     const { last, refusal } = this.#kept;
     const percent = this.#running?.percent ?? null;
@@ -85,7 +83,7 @@ export class VerificationWatch {
   }
 
   /**
-   * Takes a person's request for a verification. Both sides get it, and the side that runs the guest carries it out.
+   * Receives a user's request for a verification. Both sides get it, and the side that runs the guest carries it out.
    */
   hear(word: string | undefined, isStandby: boolean): void {
     if (word === undefined || word === this.#heard) {
@@ -117,7 +115,7 @@ export class VerificationWatch {
       void this.#run(moment.replication, asked);
     } else if (asked !== undefined) {
       this.#asked = undefined;
-      this.#refuse(obstacle ?? "there is no session with the standby: ask again", asked);
+      this.#refuse(obstacle ?? "there is no session with the standby: try again", asked);
     }
   }
 
@@ -142,7 +140,7 @@ export class VerificationWatch {
       this.#tellFaults(verified, true);
       this.#conclude(verified);
       const seconds = Math.round(performance.now() - startedAtMs) / 1000;
-      log.info({ ...this.#kept.last, seconds }, "the standby was compared with the guest");
+      log.info({ ...this.#kept.last, seconds }, "the standby was compared with the primary");
     } catch (error) {
       this.#tellFaults(running.found, false);
       this.#whenEnded(error, running.percent);
@@ -177,7 +175,7 @@ export class VerificationWatch {
   }
 
   #refuse(message: string, asked: string | undefined): void {
-    this.#options.log.warn({ asked, reason: message }, "the standby was not compared with the guest");
+    this.#options.log.warn({ asked, reason: message }, "the standby was not compared with the primary");
     const refusal = { at: new Date().toISOString(), message, ...(asked === undefined ? {} : { asked }) };
     this.#keep({ ...this.#kept, refusal, underWay: undefined });
   }
@@ -202,21 +200,24 @@ export class VerificationWatch {
     try {
       replaceFileSync(this.#path, JSON.stringify(kept));
     } catch (error) {
-      this.#options.log.error({ error, path: this.#path }, "cannot be kept for the next engine: make room there");
+      this.#options.log.error(
+        { error, path: this.#path },
+        "cannot save the verification state for the next engine: free some space in the run directory",
+      );
     }
   }
 }
 
-/** Why the standby cannot be compared now, for people; undefined: it can. */
+/** Returns a user-facing reason why the standby cannot be compared now, if any. */
 export function sayObstacle(
   { state, revision = 0 }: Pick<VerificationMoment, "state" | "revision">,
   peerNode: string,
 ): string | undefined {
   if (state !== "protected") {
-    return `there is no standby in sync to compare (this side is ${state}): ask again once the guest is protected`;
+    return `there is no standby in sync to compare (this replica is ${state}): try again once the VM is protected`;
   }
   return revision < VERIFICATION_REVISION
-    ? `the engine on ${peerNode} is of an older release, which cannot say what it holds: upgrade that node first`
+    ? `the engine on ${peerNode} is from an older release, which does not support verification: upgrade that node first`
     : undefined;
 }
 
@@ -226,7 +227,7 @@ function sayDifference(component: string, { differingBytes, leftBytes, epoch }: 
   const writeSize = (bytes: number): string =>
     component === "memory" ? `${bytes / PAGE_BYTES} pages of memory` : `${Math.ceil(bytes / 1024)} KiB of ${component}`;
   const rest = leftBytes === 0 ? "" : `; ${writeSize(leftBytes)} still differ after they were copied again`;
-  return `${writeSize(differingBytes)} were not what the guest had at checkpoint ${epoch}${rest}`;
+  return `${writeSize(differingBytes)} differed from the primary at checkpoint ${epoch}${rest}`;
 }
 
 function readKept(path: string): Kept | undefined {

@@ -1,6 +1,6 @@
 /**
- * Both ends of a verification against each other, with a guest that writes all the time: what is equal is never called
- * different, and what was changed behind the standby's back is found to the page and mended.
+ * Tests of both ends of a verification with a guest that writes constantly: equal data is never reported as different,
+ * and corruption on the standby is located to the page and repaired.
  */
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -24,7 +24,7 @@ class PlayedMemory {
   readonly pageCount = PAGES;
   readonly bytes = Buffer.alloc(PAGES * PAGE_BYTES);
 
-  /** One that a balloon has given back. */
+  /** A page that a balloon has released. */
   isHole(page: number): boolean {
     return page === 900;
   }
@@ -87,7 +87,7 @@ class PlayedPair {
     });
   }
 
-  /** Plays on until all was compared. */
+  /** Runs until everything is compared. */
   async verify(): Promise<Verified> {
     const disks = {
       sizes: [{ id: "system", bytes: DISK_BYTES }],
@@ -108,7 +108,7 @@ class PlayedPair {
       memory: this.#hasCheckpoints ? this.guest : undefined,
       disks,
       mibPerSecond: () => undefined,
-      sleep: () => sleep(1), // On a busy machine it rests for long.
+      sleep: () => sleep(1), // On a busy host the real pauses would be long.
       session: {
         send: (parts) => {
           const frame = decode(parts);
@@ -178,9 +178,9 @@ class PlayedPair {
     }
   }
 
-  /** Much of a large epoch leaves before the guest stands still for it, and is found written no more. */
+  /** Much of a large epoch is sent before the guest is paused, and is no longer dirty afterwards. */
   async #copyAhead(): Promise<void> {
-    // Whole pages: the first one, which is damaged below, would be mended by it.
+    // Full pages, except the first one: that would repair the damage done below.
     const pages = [...this.#dirty].filter((page) => page > 0).sort((one, other) => one - other);
     const runs = new PageRuns();
     pages.forEach((page) => {
@@ -213,7 +213,7 @@ class PlayedPair {
     const writes = this.#writes;
     this.#writes = [];
     await nextTurn();
-    this.#work(); // The guest goes on before the epoch has left.
+    this.#work(); // The guest resumes before the epoch is sent.
     const later = this.#writes;
     this.#verification?.whenCaptured(epoch, runs, data);
     this.#writes = writes;
@@ -295,14 +295,14 @@ const differingOf = ({ areas }: Verified): readonly unknown[] =>
     ...[component, differingBytes, leftBytes, unknownBytes],
   ]);
 
-/** Behind the back of the engine that writes it. */
+/** Corrupts the disk without the engine's knowledge. */
 async function damageDisk(offset: number): Promise<void> {
   const byte = readFileSync(path)[offset] ?? 0;
   await standbyDisk.file.write(Buffer.of(byte ^ 1), 0, 1, offset);
 }
 
 describe("with checkpoints", () => {
-  test("a busy guest and its standby are equal; a changed bit is found wherever it is, and mended", async () => {
+  test("a busy guest and its standby are equal; a changed bit is found wherever it is, and repaired", async () => {
     const pair = await playPair(true);
     const equal = [
       ["memory", 0, 0, 0],
@@ -328,7 +328,7 @@ describe("with checkpoints", () => {
 });
 
 describe("in HighAvailability", () => {
-  test("disks are compared while writes are on their way; a changed bit is found and mended", async () => {
+  test("disks are compared while writes are in flight; a changed bit is found and repaired", async () => {
     const pair = await playPair(false);
     expect(differingOf(await pair.verify())).toEqual([["disk/system", 0, 0, 0]]);
     await standbyDisk.settle();

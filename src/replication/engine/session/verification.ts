@@ -1,15 +1,14 @@
 /**
- * Compares the standby with the guest while both go on: the primary's end. It reads a part of memory or of a disk beside the
- * guest, has it as it was at the end of an epoch (verification-image.ts), and asks the standby for hashes of what it holds at
+ * Online verification of the standby, on the primary's side. It reads a part of the memory or of a disk while the guest
+ * runs, brings it to its state at the end of an epoch (verification-image.ts), and requests the standby's hashes for
  * that epoch.
  *
- * With checkpoints that is the next stop, at which every write of the guest is in the stream, so the comparison is exact
- * however busy the guest is. In HighAvailability nothing stops the guest: there it is the last epoch that was sent, a moment
- * after the disk was read, and a difference where the guest writes proves nothing yet. What differs is copied again and looked
- * at once more (verification-plan.ts).
+ * With checkpoints the epoch ends at the next stop, when every guest write is in the stream, so the comparison is exact
+ * however busy the guest is. HighAvailability never stops the guest, so it uses the last epoch sent shortly after the
+ * read, and a difference where the guest writes is inconclusive. Differing data is copied and compared again
+ * (verification-plan.ts).
  *
- * The guest comes first, so a verification rests four times as long as it works, and longer if copies have a rate
- * limit.
+ * The guest has priority: a verification sleeps four times as long as it works, and longer if resyncs have a rate limit.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type GuestMemory } from "../../../platform/memory/guest-memory.ts";
@@ -45,7 +44,7 @@ import {
   type VerifiedArea,
 } from "./verification-plan.ts";
 
-/** What a verification needs of the session. */
+/** The session's operations that a verification uses. */
 export interface VerifiedSession {
   /** Sends a frame that is not repeated after a change of link. */
   send(parts: FrameParts): void;
@@ -53,7 +52,7 @@ export interface VerifiedSession {
   readSentEpoch(): number | undefined;
   /** Takes the next checkpoint without waiting until it is due. */
   hurry(): void;
-  /** Pages that the next checkpoint has to carry, whole. */
+  /** Sends these pages in full with the next checkpoint. */
   copyPages(runs: PageRuns): void;
 }
 
@@ -75,11 +74,11 @@ export type Verified = {
   readonly areas: readonly (VerifiedArea & AreaFindings)[];
 };
 
-/** The session is over, or goes on to something else, before all was compared. The message is the reason, for people. */
+/** The session has ended or changed its mode before everything was compared. The message is the user-facing reason. */
 export class VerificationEnded extends Failure<{ readonly code: "VerificationEnded" }> {}
 
 const REST_FACTOR = 4;
-/** Work is added up until it reaches this time before a rest follows. */
+/** Work is added up until it reaches this time before a sleep follows. */
 const WORK_MS_MIN = 1;
 const REST_MS_MAX = 200;
 /**
@@ -89,7 +88,7 @@ const REST_MS_MAX = 200;
 const KEPT_BYTES_MAX = 16 * CHUNK_BYTES;
 const PART_BYTES_MAX = 64 * CHUNK_BYTES;
 /**
- * How long to wait for a checkpoint before asking for one, because an idle guest may get only one a second, or fewer.
+ * Time to wait for a checkpoint before requesting one, because an idle guest may get only one a second, or fewer.
  */
 const STOP_PATIENCE_MS = 100;
 /** After this time, writes that were under way when a disk was read have usually entered the stream. */
@@ -104,7 +103,7 @@ export class Verification {
   #keptBytesMax = 2 * CHUNK_BYTES;
   /** The stop at which the image is sealed; its pages are in the checkpoint that is taken there. */
   #sealingEpoch: number | undefined;
-  /** These two resume the wait for the epoch at which the image is sealed, and the wait for the standby's answer. */
+  /** These two resume the wait for the epoch at which the image is sealed, and the wait for the standby's response. */
   #onSealed: ((epoch: number | undefined) => void) | undefined;
   #onHashes: ((hashes: Uint8Array | undefined) => void) | undefined;
   #endedBy: string | undefined;
@@ -144,7 +143,7 @@ export class Verification {
     return { epoch: this.#epoch, comparedBytes: comparedBytesOf(this.#state), areas: all };
   }
 
-  /** Rejects with VerificationEnded, or with what keeps a disk from being read. */
+  /** Rejects with VerificationEnded, or with a disk read error. */
   async run(): Promise<Verified> {
     try {
       for (let part = this.#planPart(); part !== undefined; part = this.#planPart()) {
@@ -179,16 +178,16 @@ export class Verification {
     this.#onHashes?.(undefined);
   }
 
-  // What the session tells.
+  // Calls from the session.
 
-  /** Notes a disk write of the guest as it enters the stream. `data` is undefined for zeros. */
+  /** Records a disk write of the guest as it enters the stream. `data` is undefined for zeros. */
   noteDiskWrite(disk: number, offset: number, bytes: number, data: Uint8Array | undefined): void {
     if (this.#image?.part.area === areaOfDisk(disk)) {
       this.#image.write({ offset, bytes, data });
     }
   }
 
-  /** Pages that leave before the guest stands still for their epoch, one after another; without data they are zeros. */
+  /** Records pages that are sent ahead of their epoch's stop. Without `data` they are zero pages. */
   notePages(runs: RunTable, data?: Uint8Array): void {
     if (this.#image?.part.area === MEMORY_AREA && !this.#image.isSealed) {
       layPages(this.#image, runs, data);
@@ -196,7 +195,7 @@ export class Verification {
   }
 
   /**
-   * Call this while the guest stands still at the end of `epoch`, after the scan. It adds next to nothing to the pause.
+   * Call this while the guest is paused at the end of `epoch`, after the scan. It adds next to nothing to the pause.
    */
   whenStopped(epoch: number): void {
     const image = this.#image;
@@ -220,9 +219,7 @@ export class Verification {
     }
   }
 
-  /**
-   * Gives up waiting for the standby's answer after a change of link, in which the request or the answer may be lost.
-   */
+  /** Stops waiting for the standby's hashes after a change of link, in which the request or the response may be lost. */
   whenResumed(): void {
     this.#onHashes?.(undefined);
   }
@@ -234,7 +231,7 @@ export class Verification {
     }
   }
 
-  // A look.
+  // Comparison of one part.
 
   async #readImage(part: VerifiedPart): Promise<VerificationImage> {
     const { memory, disks } = this.#options;
@@ -257,7 +254,7 @@ export class Verification {
     return image;
   }
 
-  /** Runs `act`, then rests in proportion to the time that it took. */
+  /** Runs `act`, then sleeps in proportion to the time that it took. */
   async #work(act: () => Promise<void> | void): Promise<void> {
     const startedAtMs = monotonicMs();
     await act();
@@ -282,7 +279,7 @@ export class Verification {
     }
   }
 
-  /** Returns the standby's hashes; undefined if the link was lost meanwhile, so that the part has to be read anew. */
+  /** Returns the standby's hashes; undefined if the link was lost meanwhile, so that the part has to be read again. */
   async #askStandby(image: VerificationImage): Promise<Uint8Array | undefined> {
     const { session } = this.#options;
     if (session.readSentEpoch() === undefined) {
