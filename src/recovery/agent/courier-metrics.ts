@@ -1,4 +1,6 @@
-/** The figures of the recovery points that are sent from this node; those of a guest go away with the duty to send them. */
+/**
+ * Metrics of the recovery points sent from this node. A guest's series are removed when the node stops sending its points.
+ */
 import { type RecoveryTroubleReason } from "../../replication/core/journal/recovery-order.ts";
 import { type MetricsRegistry } from "../../platform/telemetry/metrics.ts";
 import { type GuestRecovery } from "./courier-supervisor.ts";
@@ -23,7 +25,7 @@ export class CourierMetrics {
   readonly #compared;
   readonly #mismatched;
   readonly #sentBytes;
-  /** The count of bytes that each guest's present courier reported last. */
+  /** The byte count last reported by each guest's current courier. */
   readonly #lastSentBytes = new Map<string, number>();
 
   constructor(registry: MetricsRegistry) {
@@ -31,10 +33,13 @@ export class CourierMetrics {
       registry.gauge({ name, help, labelNames: ["guest", ...labelNames] });
     this.#age = gauge(
       "twinrun_recovery_point_age_seconds",
-      "Time since the instant that the newest recovery point at the vault shows; absent while there is none.",
+      "Age of the latest recovery point at the vault; absent while there is none.",
     );
-    this.#objective = gauge("twinrun_recovery_objective_seconds", "The greatest age that the newest point is to have.");
-    this.#backlog = gauge("twinrun_recovery_backlog_bytes", "What the vault lacks of the guest's disks.");
+    this.#objective = gauge(
+      "twinrun_recovery_objective_seconds",
+      "The RPO: the maximum age of the latest recovery point.",
+    );
+    this.#backlog = gauge("twinrun_recovery_backlog_bytes", "Disk data of the VM that the vault has not received yet.");
     this.#trouble = gauge(
       "twinrun_recovery_trouble",
       "1 for the reason why there is no newer point, 0 for the others.",
@@ -42,7 +47,7 @@ export class CourierMetrics {
     );
     this.#needed = gauge(
       "twinrun_recovery_needed_bytes_per_second",
-      "What the line would have to carry for the objective to be met; absent while it is met.",
+      "WAN bandwidth required to meet the RPO; absent while it is met.",
     );
     this.#skew = gauge("twinrun_recovery_clock_skew_seconds", "How far the vault's clock is ahead of this node's.");
     this.#compared = gauge(

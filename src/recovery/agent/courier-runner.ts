@@ -1,4 +1,4 @@
-/** Keeps the courier of one guest running, for as long as its recovery points are sent from this node. */
+/** Supervises one guest's courier process while its recovery points are sent from this node. */
 import { decideRestart, freshHistory } from "../../replication/core/engine-restart.ts";
 import {
   type CourierConfig,
@@ -22,13 +22,13 @@ export type CourierRunnerOptions = {
   readonly runDirectory: string;
   readonly onReport: () => void;
   readonly onSuperseded: (supersession: Supersession) => void;
-  /** Called when the disks hold the point of a return and the vault knows it, so that the guest may run here. */
+  /** Called when a failback has restored the disks and the vault has confirmed it, so the guest may run here. */
   readonly onReturned?: (() => void) | undefined;
   readonly log: Log;
 };
 
 const FORK_RETRY_MS = 5_000;
-/** A courier reports at least every 5 s. One that is silent for this long hangs. */
+/** A courier reports at least every 5 s. After this long without a report it is considered hung. */
 const SILENCE_MS_MAX = 30_000;
 
 export class CourierRunner {
@@ -57,7 +57,7 @@ export class CourierRunner {
     return this.#isSending;
   }
 
-  /** The report is made anew at each reading, because the newest point ages even while no courier runs. */
+  /** Recomputed on each read, because the latest point ages even while no courier runs. */
   get report(): CourierReport | undefined {
     const sinceMs = monotonicMs() - this.#reportedAtMs;
     const { ageSeconds = null } = this.#report ?? {};
@@ -73,7 +73,7 @@ export class CourierRunner {
     }
   }
 
-  /** Sets what the courier may send, in bytes a second; undefined means no limit. */
+  /** Sets the courier's bandwidth limit; undefined means unlimited. */
   setShare(bytesPerSecond: number | undefined): void {
     if (bytesPerSecond !== this.#bytesPerSecond) {
       this.#bytesPerSecond = bytesPerSecond;
@@ -81,15 +81,15 @@ export class CourierRunner {
     }
   }
 
-  /** Another guest of its group gets a recovery point now. */
+  /** Requests a recovery point now, together with the other guests of the group. */
   cutWithGroup(): void {
     this.#courier?.send({ tag: "cutWithGroup" });
   }
 
-  /** To be called every few seconds: a courier that hangs neither ends nor speaks. */
+  /** Kills a hung courier. Call every few seconds. */
   check(): void {
     if (this.#courier !== undefined && this.#courier.silentMs > SILENCE_MS_MAX) {
-      this.#options.log.error({ pid: this.#courier.pid }, "the courier hangs; killing it");
+      this.#options.log.error({ pid: this.#courier.pid }, "the DR sender is unresponsive; killing it");
       this.#courier.kill();
     }
   }
@@ -107,7 +107,7 @@ export class CourierRunner {
     try {
       courier = new HelperProcess(program, COURIER_MARKER, runDirectory);
     } catch (error) {
-      log.error({ error }, "cannot start a courier"); // The host has no memory for another process.
+      log.error({ error }, "cannot start a DR sender"); // The host has no memory for another process.
       this.#startLater(FORK_RETRY_MS);
       return;
     }
@@ -137,16 +137,13 @@ export class CourierRunner {
     };
     courier.send({ tag: "configure", config: this.#config });
     courier.send({ tag: "share", bytesPerSecond: this.#bytesPerSecond ?? null });
-    log.info({ pid: courier.pid }, "started a courier");
+    log.info({ pid: courier.pid }, "started a DR sender");
   }
 
   #whenEnded(livedMs: number, says: string): void {
     this.#courier = undefined;
     this.#isSending = false;
-    this.#options.log.error(
-      { livedMs },
-      `the courier ended with ${says}; the next one goes on with the recovery points`,
-    );
+    this.#options.log.error({ livedMs }, `the DR sender exited with ${says}; restarting it`);
     const decision = decideRestart({ reason: undefined, livedMs }, this.#history);
     if (decision.tag === "restart") {
       this.#history = decision.history;

@@ -1,4 +1,4 @@
-/** The real agent and its couriers, with an engine that is played and a vault that keeps plain files. */
+/** Tests the real agent and its couriers with a fake engine and a vault that stores plain files. */
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, jest, test } from "@jest/globals";
@@ -49,13 +49,13 @@ const recovery = { hasDuty: true, backlogBytes: 0, isLogFull: false };
 const hears = (tag: string): Promise<object> =>
   until(`the engine hears ${tag}`, () => host.heard("web").find(({ message }) => message.tag === tag)?.message);
 
-/** Of the guest web. */
+/** Belongs to the guest `web`. */
 const findCouriers = (): readonly number[] =>
   listEnvironments((entries) => entries.includes(`TWINRUN_COURIER=${host.runDirectory}/web`)).map(
     ({ identity }) => identity.pid,
   );
 
-test("where the engine has the duty a courier runs, is followed by another one, and takes a changed order over", async () => {
+test("a courier runs on the sending side, is restarted after an exit, and applies a changed configuration", async () => {
   host.assign(web);
   host.script("web", {});
   source.startWriting();
@@ -90,7 +90,7 @@ test("where the engine has the duty a courier runs, is followed by another one, 
   expect((await host.guest("web"))?.recovery).toBeUndefined();
 });
 
-test("a guest that runs at another site is not booted, and its engine is told by whom", async () => {
+test("a guest that runs at another site is not booted, and its engine is notified of who started it", async () => {
   vault.supersededBy = { tag: "superseded", generation: 1, by: "ada", reason: "fire", at: "2026-01-31T08:30:00Z" };
   host.assign(web);
   host.script("web", { wants: "primary" });
@@ -98,7 +98,7 @@ test("a guest that runs at another site is not booted, and its engine is told by
   expect(await hears("guestFailed")).toMatchObject({ message: textWith("ada", "fire") });
   expect(await hears("superseded")).toMatchObject({ by: "ada", reason: "fire" });
   expect(host.listQemus()).toEqual([]);
-  // No courier runs for a guest that does not, and the side says it all the same.
+  // A stopped guest has no courier, but the side still reports its state.
   expect(findCouriers()).toEqual([]);
   expect((await host.guest("web"))?.recovery).toMatchObject({
     state: "standsStill",
@@ -107,7 +107,7 @@ test("a guest that runs at another site is not booted, and its engine is told by
   expect((await host.ask("GET", "/metrics"))?.body).toMatch(/^twinrun_recovery_trouble\{.*"Superseded"\} 1$/m);
 });
 
-test("one that is to run here all the same boots, until that is no longer wanted, or nobody wants points of it", async () => {
+test("a superseded guest boots if its policy allows that, or if its disaster recovery is removed", async () => {
   vault.supersededBy = { tag: "superseded", generation: 1, by: "ada", reason: "fire", at: "2026-01-31T08:30:00Z" };
   host.assign({ ...web, recovery: buildRecoveryOrder({ ...web.recovery, whenSuperseded: "Alert" }) });
   host.script("web", { wants: "primary" });
@@ -124,11 +124,11 @@ test("one that is to run here all the same boots, until that is no longer wanted
   await isToldOf(null);
 });
 
-test("a guest whose return is called off goes on, although the vault of its DRPolicy is away", async () => {
+test("a guest whose failback is cancelled resumes although the vault of its DRPolicy is unreachable", async () => {
   vault.supersededBy = { tag: "superseded", generation: 1, by: "ada", reason: "return", at: "2026-01-31T08:30:00Z" };
   const order = buildRecoveryOrder(web.recovery);
   const told: (string | undefined)[] = [];
-  // Only a cluster gives the order of a return, so no assignment file can.
+  // Only a cluster can order a failback; an assignment file cannot.
   const couriers = new CourierSupervisor({
     node: "node-a",
     runDirectory: host.runDirectory,
@@ -153,7 +153,7 @@ test("a guest whose return is called off goes on, although the vault of its DRPo
   }
 });
 
-test("a guest that was given back boots, and its vault is asked as the source that it knows", async () => {
+test("a guest boots after a failback, and queries its vault under its original source identity", async () => {
   host.assign(web);
   host.script("web", { wants: "primary" });
   await host.start();
@@ -162,7 +162,7 @@ test("a guest that was given back boots, and its vault is asked as the source th
   expect(vault.hello).toBeUndefined();
 });
 
-test("a guest that ran elsewhere when its vault was heard last is not booted while the vault is away", async () => {
+test("a guest that last ran elsewhere is not booted while the vault is unreachable", async () => {
   vault.supersededBy = { tag: "superseded", generation: 1, by: "ada", reason: "fire", at: "2026-01-31T08:30:00Z" };
   host.assign(web);
   host.script("web", { wants: "primary" });
@@ -182,7 +182,7 @@ test("a guest that ran elsewhere when its vault was heard last is not booted whi
   expect((await host.guest("web"))?.recovery).toMatchObject({ state: "connecting", trouble: { reason: "Superseded" } });
 });
 
-test("[boot-without-vault] a guest whose vault is away boots all the same, and the log says so", async () => {
+test("[boot-without-vault] a guest whose vault is unreachable still boots, with a warning in the log", async () => {
   const gone = { host: "127.0.0.1", port: await findFreePort() };
   host.assign({ ...web, recovery: buildRecoveryOrder({ ...web.recovery, vault: gone }) });
   host.script("web", { wants: "primary" });

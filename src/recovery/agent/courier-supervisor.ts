@@ -1,11 +1,12 @@
 /**
- * The recovery points of all guests of this node, as far as its agent has to do with them: couriers where points are sent from here,
- * what each of them may send, and whether another site runs a guest by now.
+ * Agent-side supervisor of disaster recovery: runs the couriers of this node's guests, divides bandwidth between them,
+ * and tracks whether another site has started a guest.
  *
- * failback-supervisor.ts restores the disks of a guest that returns from the vault.
+ * failback-supervisor.ts restores a guest's disks from the vault.
  *
- * The engine says whether this side has the duty. A courier hears from the vault at once when the guest was started elsewhere. Where
- * no courier runs the agent asks: before a guest is booted, and every 20 s, for both sides of a pair have to know.
+ * The engine reports whether this side is the sender. The vault notifies a courier immediately when its guest is
+ * started elsewhere. Without a courier the agent polls the vault, before each boot and every 20 s, because both sides
+ * of a pair need to know.
  */
 import { join } from "node:path";
 import { isOrderOfReturn } from "../../api/return-order.ts";
@@ -33,7 +34,7 @@ export type CourierSupervisorOptions = CourierEnvironment & {
   readonly onOtherSite: (guest: string, site: Whereabouts | null) => void;
 };
 
-/** A guest whose points are reported on. */
+/** The disaster recovery status of one guest. */
 export type GuestRecovery = {
   readonly guest: string;
   readonly order: RecoveryOrder;
@@ -41,33 +42,35 @@ export type GuestRecovery = {
   readonly report: CourierReport;
 };
 
-/** The site that keeps a guest from being booted here. */
+/** The site that blocks a guest from booting here. */
 export type BootObstacle = Whereabouts & {
   /**
-   * Set if the guest returns to volumes of a pod. Takes the QEMU of that pod, which must not run before this resolves with true:
-   * then its disks are back. Resolves with false if the guest does not return any more, or `signal` is aborted.
+   * Set for a failback to pod volumes. Takes the pod's QEMU, which must not run until this resolves with true, meaning
+   * that the disks are restored. Resolves with false if the failback is cancelled or `signal` is aborted.
    */
   readonly bringBack?: ((qemu: FoundGuest, signal: AbortSignal) => Promise<boolean>) | undefined;
 };
 
 type Guest = FailbackState & {
-  /** Stops the courier of a side that has lost the duty, unless it gets it back: an engine that starts has none for a moment. */
+  /**
+   * Stops the courier after this side ceases to be the sender. Delayed, because a starting engine is briefly not the sender.
+   */
   stopping: NodeJS.Timeout | undefined;
   /** Whether the vault has no record of `said`. */
   isForgotten: boolean;
   hasDuty: boolean;
-  /** What the engine was told. It hears of no other site if the policy lets the guest run on here. */
+  /** The location last sent to the engine. Null also if the policy lets a superseded guest keep running here. */
   otherSite: Whereabouts | null | undefined;
 };
 
 const SHARE_MS = 1_000;
 const ASK_MS = 20_000;
-/** The longest time that a guest's boot waits for the vault: a vault that is away must not keep it from running. */
+/** How long a boot waits for the vault. An unreachable vault must not block the guest. */
 const BOOT_PATIENCE_MS = 3_000;
 const ASK_TIMEOUT_MS = 10_000;
 const STOP_AFTER_MS = 10_000;
 
-/** What was heard for a return that is called off says nothing of the DRPolicy whose order follows it. */
+/** A location received for a cancelled failback does not apply to the DRPolicy that follows it. */
 const hasEnded = (order: RecoveryOrder, next: RecoveryOrder | undefined): boolean =>
   next === undefined || (isOrderOfReturn(order) && next.guest.uid !== order.guest.uid);
 
@@ -76,7 +79,7 @@ export class CourierSupervisor {
   readonly #guests = new Map<string, Guest>();
   readonly #failbacks: FailbackSupervisor;
   readonly #timers: readonly NodeJS.Timeout[];
-  /** Takes what engines report about the cut of a group. */
+  /** Receives the engines' updates on group snapshots. */
   readonly groupCutter: GroupCutter;
 
   constructor(options: CourierSupervisorOptions) {
@@ -118,7 +121,7 @@ export class CourierSupervisor {
     ];
   }
 
-  /** To be called with all guests of the node whenever one has changed. */
+  /** Call with all guests of the node whenever one changes. */
   follow(assignments: readonly GuestAssignment[]): void {
     this.#failbacks.follow(assignments);
     const orders = new Map(
@@ -127,7 +130,7 @@ export class CourierSupervisor {
       ),
     );
     for (const [guest] of [...this.#guests].filter(([each, { order }]) => hasEnded(order, orders.get(each)?.order))) {
-      this.#hear(guest, null); // Nobody asks that vault any more, and the guest is to run here.
+      this.#hear(guest, null); // That vault is no longer polled, and the guest should run here.
       this.#stop(guest);
       this.#guests.delete(guest);
       removeFinalPoint(join(this.#options.runDirectory, guest));
@@ -152,13 +155,13 @@ export class CourierSupervisor {
         known.disks = disks;
         known.courier?.configure(this.#configOf(guest, order));
         if (known.said !== undefined) {
-          this.#tell(guest, known, known.said); // The order says whether the guest stands still for that.
+          this.#tell(guest, known, known.said); // The new order may change whether the guest must pause.
         }
       }
     }
   }
 
-  /** Takes an engine's report. It is also called when the engine has ended, then without `recovery`. */
+  /** Applies an engine's report. Also called, without `recovery`, when the engine has exited. */
   reported(guest: string, { recovery, role, state }: Partial<EngineReport>): void {
     this.#failbacks.noteSync(guest, role === "standby" && state === "holding");
     const known = this.#guests.get(guest);
@@ -168,7 +171,7 @@ export class CourierSupervisor {
     }
   }
 
-  /** A courier runs while the engine has the duty, and after a shutdown until the vault has the final point. */
+  /** A courier runs while this side is the sender, and after a shutdown until the vault has the final point. */
   #followDuty(guest: string, known: Guest): void {
     if (known.hasDuty || readFinalPoint(join(this.#options.runDirectory, guest))?.uid === known.order.guest.uid) {
       clearTimeout(known.stopping);
@@ -204,9 +207,9 @@ export class CourierSupervisor {
   }
 
   /**
-   * To be asked before a guest is booted: the site that runs it by now, undefined when there is none, or nobody can tell for the
-   * moment. On a plain host a guest that returns from there has its disks when this resolves, which may take hours.
-   * Rejects with a sentence for people if the disks here hold a part of a return that does not go on.
+   * Call before booting a guest. Resolves with the other site that runs it, or undefined if there is none or it is
+   * unknown. On a plain host a failback completes before this resolves, which may take hours. Rejects with a
+   * user-facing message if the disks hold an interrupted failback that cannot resume.
    */
   async findOtherSite(guest: string): Promise<BootObstacle | undefined> {
     await this.#failbacks.refreshMark(guest);
@@ -224,12 +227,12 @@ export class CourierSupervisor {
       const remembered = readOtherSite({ guest, order: known.order });
       const says =
         remembered === undefined
-          ? "the guest starts although its vault does not say whether another site runs it: see there"
-          : "the guest's vault does not answer, and has said last that the guest runs elsewhere: it is not started";
+          ? "starting the VM although its vault is unreachable: check that no other site runs it"
+          : "not starting the VM: its vault is unreachable and last reported it running at another site";
       log.warn({ guest, error }, says);
       return remembered;
     });
-    // Heard before any disk is written: a host that loses its power meanwhile must not boot from half of a return.
+    // Record this before any disk write: a host that loses power must not boot from a partial failback.
     const site = said === undefined ? null : this.#hear(guest, said);
     if (site?.returnPoint === undefined) {
       return site ?? undefined;
@@ -282,7 +285,9 @@ export class CourierSupervisor {
     };
   }
 
-  /** Why the VM is stopped here, as this agent or an earlier one has heard it. A return needs the vault, so it is left out. */
+  /**
+   * Why the VM is stopped here, as received by this agent or an earlier one. Omits the failback point, which needs the vault.
+   */
   #findSupersession(guest: string, order: RecoveryOrder): Supersession | undefined {
     const { said = readOtherSite({ guest, order }) ?? null } = this.#guests.get(guest) ?? {};
     if (said === null || isOrderOfReturn(order) || !this.#standsStill(guest, order, said)) {
@@ -321,27 +326,26 @@ export class CourierSupervisor {
   }
 
   /**
-   * Asks the vault where the guest runs, unless its courier hears that by itself. A courier does not hear when the
-   * guest is to return.
+   * Polls the vault for the guest's location unless its courier receives it anyway. A courier is not notified of a failback.
    */
   #askIfAlone(guest: string, known: Guest): void {
     if (known.courier === undefined || known.courier.report?.state === "standsStill") {
       this.#ask(guest, known, ASK_TIMEOUT_MS)
         .then((site) => {
-          // The order that was asked about may have ended meanwhile.
+          // The order may have ended during the query.
           if (this.#guests.get(guest) === known) {
             this.#hear(guest, site);
           }
         })
         .catch((error: unknown) => {
-          this.#options.log.debug({ guest, error }, "the vault does not say whether another site runs the guest");
+          this.#options.log.debug({ guest, error }, "cannot query the vault for the VM's location");
         });
     }
   }
 
   async #ask(guest: string, known: Guest, timeoutMs: number): Promise<Whereabouts | null> {
     try {
-      // A guest that ran on here cannot return: nobody would know which of its two histories to keep.
+      // A guest that kept running here cannot fail back, because its two histories have diverged.
       const takesBack = this.#standsStill(guest, known.order, known.said);
       const superseded = this.#findSupersession(guest, known.order);
       const said = await askForOtherSite({ order: known.order, takesBack, timeoutMs, superseded });
@@ -354,12 +358,12 @@ export class CourierSupervisor {
     }
   }
 
-  /** Whether the guest stands still here while another site runs it. After a part of a return it has nothing to run on from. */
+  /** Whether the guest must pause here while another site runs it. After a partial failback its disks are unusable. */
   #standsStill(guest: string, order: RecoveryOrder, said: Guest["said"]): boolean {
     return order.whenSuperseded !== "Alert" || said?.isPlanned === true || this.#failbacks.isMarked(guest);
   }
 
-  /** Takes the vault's answer about where the guest runs. Returns what the engine was told. */
+  /** Records the guest's location as reported by the vault. Returns the location sent to the engine. */
   #hear(guest: string, said: Whereabouts | null): Whereabouts | null {
     const known = this.#guests.get(guest);
     if (known === undefined) {

@@ -1,9 +1,9 @@
 /**
  * Failback on a node: runs the courier that restores a guest's disks from the vault.
  *
- * A guest that ran at the vault and is to go on here gets its disks back before it is booted: nothing else uses them then. The
- * volumes of a cluster are reached only through a pod, so there the guest's QEMU is started first, and waits without having run.
- * Disks that hold a part of a return are marked (return-marks.ts), and are not booted whatever the order or the vault says.
+ * The disks are restored before the guest boots, while nothing else uses them. In a cluster the volumes are only
+ * reachable through a pod, so QEMU is started first and waits in prelaunch. Partially restored disks are marked
+ * (return-marks.ts) and are never booted, regardless of the order or the vault's response.
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -26,12 +26,12 @@ import { type EngineProgram } from "../../platform/linux/helper-process.ts";
 export type CourierEnvironment = {
   readonly node: string;
   readonly runDirectory: string;
-  /** On a disk of the node, for the marks of returns; see return-marks.ts. */
+  /** Persistent directory on the node for failback markers; see return-marks.ts. */
   readonly markDirectory?: string | undefined;
   /** A courier is started like an engine, with main/courier.ts as its module. */
   readonly program: () => EngineProgram;
   readonly log: Log;
-  /** The report of the guest's courier is another one, or gone. */
+  /** Called when the report of the guest's courier changes or disappears. */
   readonly onChanged: (guest: string) => void;
 };
 
@@ -47,15 +47,15 @@ export type FailbackState = {
   order: RecoveryOrder;
   disks: readonly DiskAssignment[];
   courier: CourierRunner | undefined;
-  /** Where the guest runs according to the vault's last answer; undefined until there is an answer. */
+  /** The guest's location in the vault's last response; undefined until the first one. */
   said: Whereabouts | null | undefined;
-  /** Whether the vault has answered the last question. */
+  /** Whether the last query to the vault succeeded. */
   isHeard: boolean;
-  /** Set while the guest's disks come back from the vault. */
+  /** Set while the guest's disks are being restored from the vault. */
   returning: Returning | undefined;
 };
 
-/** `isBack` resolves with false when the vault does not give the guest back any more. */
+/** `isBack` resolves with false if the vault cancels the failback. */
 type Returning = {
   readonly courier: CourierRunner;
   readonly isBack: Promise<boolean>;
@@ -95,19 +95,21 @@ export class FailbackSupervisor {
     }
   }
 
-  /** A standby that is in sync has got its disks from the other side, so nothing is left of a return that was broken off. */
+  /** An in-sync standby has copied its disks from the primary, so nothing remains of an interrupted failback. */
   noteSync(guest: string, isInSync: boolean): void {
     if (!isInSync) {
       this.#inSync.delete(guest);
     } else if (!this.#inSync.has(guest)) {
       this.#inSync.add(guest);
       this.#unmark(guest).catch((error: unknown) => {
-        this.#options.log.error({ guest, error }, "cannot remove the mark of a return that was broken off");
+        this.#options.log.error({ guest, error }, "cannot remove the marker of an interrupted failback");
       });
     }
   }
 
-  /** A return is complete when the disks hold a whole point and the vault has given the guest back. Its mark is removed then. */
+  /**
+   * A failback is complete when the disks hold a full point and the vault has released the guest. Its marker is then removed.
+   */
   async assertWhole(guest: string): Promise<void> {
     const mark = await this.#marks.find(this.#withDisks(guest));
     if (mark === undefined) {
@@ -118,9 +120,9 @@ export class FailbackSupervisor {
       return this.#unmark(guest);
     }
     throw new Error(
-      `the guest's disks on ${this.#options.node} hold a part of a return from its vault, so it is not booted from them: ` +
-        "keep its disaster recovery or put that back, and finish the return with `twinrun vault return` at the vault, or with " +
-        "`kubectl twinrun recovery return` in the cluster that runs the guest; " +
+      `the VM's disks on ${this.#options.node} hold an incomplete failback, so it cannot boot from them: ` +
+        "keep or re-enable its disaster recovery, and finish the failback with `twinrun vault failback` at the vault, or with " +
+        "`kubectl twinrun recovery failback` in the cluster that runs the VM; " +
         `if the vault is lost, restore the disks and then delete ${mark.path} on that node`,
     );
   }
@@ -144,7 +146,7 @@ export class FailbackSupervisor {
     const over = new AbortController();
     try {
       await this.#refuseIfRun(guest, await hasLeftPrelaunch(qemu));
-      // The vault may have said something else while the pod was made.
+      // The location may have changed while the pod was being created.
       const point = known.said?.returnPoint;
       let isBack = !signal.aborted && known.said === null;
       if (!signal.aborted && point !== undefined) {
@@ -164,15 +166,15 @@ export class FailbackSupervisor {
     }
   }
 
-  /** No engine has noted what such a guest wrote, so the next return has to compare hashes. */
+  /** No engine tracked the writes of such a guest, so the next failback has to compare hashes. */
   async #refuseIfRun(guest: string, hasRun: boolean): Promise<void> {
     if (hasRun) {
       await rm(join(this.#options.runDirectory, guest, LACK_HEAD_FILE), { force: true });
-      throw new Error("somebody has let the guest run before its disks were back: its pod is made anew");
+      throw new Error("the VM was resumed before its disks were restored: recreating its pod");
     }
   }
 
-  /** Resolves with true when the disks here hold the point, and the vault knows it. The return ends when `giveUp` resolves. */
+  /** Resolves with true when the disks hold the point and the vault has confirmed it. Aborts when `giveUp` resolves. */
   async bringBack(
     guest: string,
     known: FailbackState,
@@ -211,7 +213,7 @@ export class FailbackSupervisor {
     known.courier = undefined;
     log.info(
       { guest, point: returning.point, afresh: returning.afresh },
-      "the guest returns from its vault: its disks are brought to the point that was made there",
+      "starting failback: restoring the VM's disks to the vault's recovery point",
     );
     const courier = new CourierRunner({
       config: { ...this.#options.configOf(guest, known.order), returning },

@@ -1,4 +1,4 @@
-/** Has the guests of each group on this node cut at one instant for their recovery points; node/group-cut.ts says when. */
+/** Coordinates simultaneous snapshots (cuts) of each group's guests on this node. node/group-cut.ts decides the timing. */
 import { followGroupCut, type GroupCut, type GroupCutEffect, NO_GROUP_CUT } from "../core/node/group-cut.ts";
 import { type GroupCutUpdate, type GroupCutStep } from "../../replication/core/journal/group-cut.ts";
 
@@ -12,7 +12,7 @@ export type GroupMember = {
 export type GroupCutterOptions = {
   readonly listMembers: () => readonly GroupMember[];
   readonly tellEngine: (guest: string, step: GroupCutStep) => void;
-  /** The guest is to have a recovery point now. */
+  /** Requests an immediate recovery point of the guest. */
   readonly callCourier: (guest: string) => void;
 };
 
@@ -24,7 +24,6 @@ export class GroupCutter {
     this.#options = options;
   }
 
-  /** An engine has said something. */
   take(guest: string, news: GroupCutUpdate): void {
     const all = this.#options.listMembers();
     const group = all.find((each) => each.guest === guest)?.group;

@@ -1,4 +1,4 @@
-/** The real agent gets a guest back that ran at its vault: the engine is played, the vault and the couriers are real. */
+/** Failback through the real agent, vault and couriers, with a fake engine. */
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { existsSync, readFileSync, truncateSync, writeFileSync } from "node:fs";
@@ -94,7 +94,7 @@ test("a guest that ran at its vault boots here once its disks have what it wrote
   expect(existsSync(`${path}.returning.json`)).toBe(false);
 });
 
-test("half of a return is not booted without the order or with Alert, and the return can be finished", async () => {
+test("a partial failback is not booted without the order or with Alert, and can be finished", async () => {
   const { disk, path, guest, assignment, recovery } = await runAtVault();
   const countRefusals = (): number =>
     host.heard("web").filter(({ message }) => JSON.stringify(message).includes("part of a return")).length;

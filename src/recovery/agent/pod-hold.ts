@@ -1,9 +1,9 @@
 /**
- * Keeps a pod's QEMU from running while its disks come back. No engine has it yet, and anybody who may un-pause the
- * VirtualMachineInstance would boot the guest from half of a return.
+ * Prevents a pod's QEMU from running during a failback. No engine is attached yet, so anyone who may unpause the VMI
+ * could boot the guest from partially restored disks.
  *
- * The shim refuses libvirt's `cont` while its memory says that the guest may not run. The engine lifts that when it boots the guest.
- * A `cont` that comes another way shows in the run state.
+ * The shim refuses libvirt's `cont` while a flag in its shared memory forbids running. The engine clears the flag at
+ * boot. A `cont` from another source is detected through the run state.
  */
 import { closeSync, readSync, writeSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -35,13 +35,13 @@ export function forbidRunning({ pid }: FoundGuest): void {
   }
 }
 
-/** False also while QEMU does not answer: the courier writes nothing and finishes nothing without an answer of its own. */
+/** Also false while QEMU is unresponsive: the courier makes its own check before it writes or finishes. */
 export async function hasLeftPrelaunch({ qmpPath }: FoundGuest): Promise<boolean> {
   const state = await readRunState(qmpPath, MONITOR_TIMEOUT_MS);
   return state !== undefined && state !== "prelaunch";
 }
 
-/** Resolves with true when somebody has let the guest run, and with false when `signal` is aborted before. */
+/** Resolves with true if the guest is resumed, or with false if `signal` is aborted first. */
 export async function watchForRun(qemu: FoundGuest, signal: AbortSignal): Promise<boolean> {
   while (await sleep(LOOK_MS, true, { signal }).catch(() => false)) {
     if (await hasLeftPrelaunch(qemu)) {

@@ -1,4 +1,4 @@
-/** What a pod's monitor says is not believed. A process that sleeps plays the QEMU, and a folder of the test its root. */
+/** A pod's QMP responses are untrusted. A sleeping process fakes QEMU, and a test directory its root. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:net";
@@ -53,6 +53,6 @@ test.each(["/other.img", "/"])("%s is not one", async (file) => {
   await expect(openWith(naming(file))).rejects.toThrow(failureWith("Error"));
 });
 
-test("a line without an end is not kept for ever", async () => {
+test("an unterminated line is not buffered without limit", async () => {
   await expect(openWith("x".repeat(5 * 1024 * 1024))).rejects.toThrow(failureWith("Error"));
 });

@@ -1,4 +1,4 @@
-/** A guest returns to volumes that only a pod has: the engine is played, the pod's QEMU, the vault and the couriers are real. */
+/** Failback to pod volumes. The engine is fake; the pod's QEMU, the vault and the couriers are real. */
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, truncateSync, writeFileSync } from "node:fs";
@@ -30,7 +30,7 @@ jest.setTimeout(300_000);
 
 const bytes = 2 * 1024 * 1024;
 const site = { service: "site", name: "here" } as const;
-/** Of this run alone: other tests look for their QEMUs in the same /proc. */
+/** Unique to this run, because other tests search the same /proc for their QEMUs. */
 const name = `returning-${process.pid}`;
 const asked = { by: "ann", reason: "flood", isForced: true, patienceMs: 0 };
 const ignore = (): void => undefined;
@@ -146,7 +146,7 @@ async function startAgent(): Promise<void> {
 const listHeard = (tag: AgentMessage["tag"]): readonly AgentMessage[] =>
   host.heard(name).flatMap(({ message }) => (message.tag === tag ? [message] : []));
 
-/** Asks for the return, and makes the pod that the agent then waits for. */
+/** Requests the failback and creates the pod that the agent waits for. */
 async function beginReturn(): Promise<{ readonly done: Promise<ReturnedGuest> }> {
   const guest = present(vault.guests[0], "a guest");
   const done = vault.moves.bringBack(guest, { ...asked, onProgress: ignore, signal: new AbortController().signal });
@@ -172,7 +172,7 @@ async function startPod(): Promise<void> {
   });
 }
 
-/** The answer of the pod's QEMU to a line. */
+/** Sends a line to the pod's QEMU and returns the response. */
 async function askQemu(line: string): Promise<string> {
   const socket = connect(present(runner.readStatus().qemu ?? undefined, "a QEMU").qmpPath);
   try {
@@ -199,11 +199,11 @@ test("the engine gets the pod's QEMU when its volume has what the guest wrote, a
   expect(readFileSync(path).subarray(0, bytes).equals(content)).toBe(true);
   expect((await done).readBytes).toBeLessThan(bytes / 4);
   expect(couriers.readReport(name)).toBeUndefined();
-  // The vault lacks the end of the file, so the next engine must not believe that it has everything.
+  // The vault is missing the end of the file, so the next engine must not assume an empty backlog.
   expect(existsSync(join(host.runDirectory, name, "recovery-lack.json"))).toBe(false);
 });
 
-test("an unpause is refused while the disks come back, and a pod whose guest ran all the same is replaced", async () => {
+test("an unpause is refused during a failback, and a pod whose guest ran anyway is replaced", async () => {
   truncateSync(path, bytes / 2);
   await beginReturn();
   await waitForTrouble("enlarge it here");
@@ -217,7 +217,7 @@ test("an unpause is refused while the disks come back, and a pod whose guest ran
   expect(vault.guests[0]?.record.start).not.toBeNull();
 });
 
-test("a return that cannot go on says why, and no engine gets a QEMU with half of the disks", async () => {
+test("a stalled failback reports why, and no engine gets a QEMU with partially restored disks", async () => {
   truncateSync(path, bytes / 2);
   const { done } = await beginReturn();
   await waitForTrouble("enlarge it here");

@@ -1,10 +1,10 @@
 /**
- * Opens the volumes of a pod whose QEMU has never run, so that a courier can bring them to a recovery point.
+ * Opens the volumes of a pod whose QEMU has never run, so that a courier can restore them to a recovery point.
  *
- * The courier gets each as /proc/AGENT/fd/N. A return may take hours and opens a disk again and again. By then the pod's own path
- * could lead elsewhere, because the folder belongs to the guest's owner and the pid may be another process's.
+ * The courier gets each as /proc/AGENT/fd/N. A failback may take hours and reopens disks repeatedly. By then the pod's
+ * own path could lead elsewhere, because the guest's owner controls the directory and the pid may have been reused.
  *
- * The courier writes as root, and all that the pod says may be a lie. So a volume has to be something that its QEMU has open.
+ * The courier writes as root and the pod is untrusted, so a volume must be something that its QEMU has open.
  */
 import { closeSync, fstatSync } from "node:fs";
 import { findDisk, parseFilename } from "../../lib/qemu-disks.ts";
@@ -20,10 +20,10 @@ export type PodVolumes = Omit<PodReturnOrder, "point"> & { readonly close: () =>
 /** An entry of QEMU's `query-block`. */
 type BlockEntry = { readonly qdev?: string; readonly inserted?: { readonly file: string } };
 
-/** The answer takes a few KiB for each disk. */
+/** The response takes a few KiB per disk. */
 const DISKS_QUESTION = { execute: "query-block", id: "disks", timeoutMs: 30_000, heardMax: 4 * 1024 * 1024 } as const;
 
-/** Rejects with a sentence for people if a volume cannot be opened. */
+/** Rejects with a user-facing message if a volume cannot be opened. */
 export async function openPodVolumes(qemu: FoundGuest, assigned: readonly DiskAssignment[]): Promise<PodVolumes> {
   const entries = ((await askMonitor(qemu.qmpPath, DISKS_QUESTION)) ?? []) as readonly BlockEntry[];
   const ofPod = assigned.flatMap((disk) => ("device" in disk ? [disk] : []));
@@ -40,7 +40,7 @@ export async function openPodVolumes(qemu: FoundGuest, assigned: readonly DiskAs
         const { fd } = walkInRoot(qemu.qemuRoot, findFile(entries, id, device));
         fds.push(fd);
         if (!isDiskOf(qemu, fd)) {
-          throw new Error(`disk ${id} is no file and no block device that the guest's QEMU has open: delete its pod`);
+          throw new Error(`disk ${id} is not a file or block device that the VM's QEMU has open: delete its pod`);
         }
         return { id, path: `/proc/${process.pid}/fd/${fd}` };
       });
@@ -59,7 +59,7 @@ function isDiskOf(qemu: FoundGuest, fd: number): boolean {
 function findFile(entries: readonly BlockEntry[], id: string, device: string): string {
   const path = parseFilename(findDisk(entries, device)?.inserted?.file ?? "");
   if (path === undefined) {
-    throw new Error(`disk ${id} is no file and no block device in the guest's pod: give the guest a raw volume for it`);
+    throw new Error(`disk ${id} is not a file or block device in the VM's pod: use a raw volume for it`);
   }
   return path;
 }

@@ -1,8 +1,10 @@
 /**
- * Remembers that a return has begun to write over a guest's disks here, so that nothing boots from a mixture of two histories.
+ * Failback markers: record that a failback has started to overwrite a guest's disks, so that nothing boots from mixed
+ * histories.
  *
- * The mark outlives the host's power and the guest's recovery order, so the order cannot say where it is. It lies beside a disk that
- * is a file, and otherwise in a directory of the node. Nothing here is synchronous, because the storage of a disk may hang.
+ * A marker must survive a power loss and the removal of the recovery order, so its path cannot come from the order. It
+ * is stored next to a file-backed disk, or else in a node directory. All I/O is asynchronous, because a disk's storage
+ * may hang.
  */
 import { mkdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -25,8 +27,8 @@ export class ReturnMarks {
   }
 
   /**
-   * Resolves with the mark's path when it is durable. Rejects with a sentence for people. A mark that is there stays as it is, and a
-   * new one says that the disks are whole: the courier changes that before it writes.
+   * Resolves with the marker's path once it is durable; rejects with a user-facing message. An existing marker is
+   * unchanged. A new one declares the disks consistent, which the courier changes before it writes.
    */
   async set(marked: MarkedGuest): Promise<string> {
     const found = await this.find(marked);
@@ -39,15 +41,15 @@ export class ReturnMarks {
       await syncPath(dirname(path));
       return path;
     } catch (cause) {
-      const says = `the guest's disks cannot come back, because ${path} cannot be written (${messageOf(cause)})`;
+      const says = `cannot restore the VM's disks, because ${path} cannot be written (${messageOf(cause)})`;
       throw new Error(`${says}: make its directory writable`, { cause });
     }
   }
 
-  /** Rejects if nobody can tell whether there is a mark. */
+  /** Rejects if it cannot be determined whether a marker exists. */
   async find({ guest, disks }: MarkedGuest): Promise<FoundMark | undefined> {
     for (const path of [...listPaths(disks), join(this.#directory, guest)].map((each) => each + SUFFIX)) {
-      // An agent that may not look into a directory has not written into it either.
+      // An agent that cannot read a directory has not written to it either.
       const text = await readFile(path, "utf8").catch((error: unknown) => {
         if (!["ENOENT", "ENOTDIR", "EACCES", "ENAMETOOLONG"].includes((error as NodeJS.ErrnoException).code ?? "")) {
           throw error;

@@ -1,6 +1,7 @@
 /**
- * What the vault has said last of where a guest runs, on the disk for its recovery points: a host that comes up without a line to
- * the vault lets a guest stand still that is known to run elsewhere. Only a vault that knows of that start, or a person, ends this.
+ * Persists a guest's location as last reported by the vault, so that a host that boots without a connection to the
+ * vault does not start a guest known to run elsewhere. Only a vault that knows of that start, or an administrator,
+ * clears it.
  */
 import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -26,12 +27,13 @@ export function keepOtherSite(place: Place, site: Whereabouts | null, log: Log):
     replaceFileSync(path, JSON.stringify(kept), { flush: true });
     syncPathSync(place.order.directory);
   } catch (error) {
-    const says = "after a loss of power this host would not know that the guest runs elsewhere: make room there";
+    const says =
+      "cannot record that the VM runs at another site, so a power loss would lose this state: free up space there";
     log.error({ error, path }, says);
   }
 }
 
-/** Undefined where the vault has said nothing, or that the guest may run here. */
+/** Undefined if the vault has reported nothing, or that the guest may run here. */
 export function readOtherSite(place: Place): Whereabouts | undefined {
   try {
     const { version, uid, site } = JSON.parse(readFileSync(pathOf(place), "utf8")) as Kept;
