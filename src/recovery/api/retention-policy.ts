@@ -42,7 +42,7 @@ type RetentionConfig = {
 export const countRetainedPoints = (schedule: Schedule): number =>
   RETENTION_PERIODS.reduce((sum, period) => sum + Math.ceil(schedule[period] / PERIOD_MS[period]), schedule.recentMax);
 
-/** A lock that nobody has asked for must not extend the retention. */
+/** The default lock must not extend the retention. */
 export const defaultLockMs = ({ hourly, daily }: Schedule): number =>
   Math.min(DEFAULT_LOCK_MS, Math.max(hourly, daily));
 

@@ -8,7 +8,7 @@ import { explainLockExtension } from "./retention-policy.ts";
 const sample = parse(readFileSync("config/samples/vault.yaml", "utf8")) as Readonly<Record<string, unknown>>;
 const read = (changes: object): unknown => parseVaultConfig({ ...sample, ...changes }, "vault.yaml");
 
-test("the sample file is what a vault takes, and times are in milliseconds", () => {
+test("the sample file is valid, and durations are parsed into milliseconds", () => {
   expect(read({ lockedFor: "1d12h" })).toMatchObject({
     lockedFor: 129_600_000,
     retention: { recent: 1_800_000, recentMax: 30, hourly: 86_400_000 },
@@ -33,7 +33,7 @@ test("copies are read from a file that has nothing else, and from that of a vaul
   );
 });
 
-describe("a mistake is named with its field and what has to stand there", () => {
+describe("an error names the field and the expected value", () => {
   test.each([
     [{ lockedFor: 10 }, "lockedFor"],
     [{ retention: { hourly: "365d" } }, ["retention", "512"]],

@@ -40,7 +40,7 @@ const endpoint = (portElse: number) =>
 const tlsFiles = object("an object with certPath, keyPath and caPath", {
   certPath: path("the vault's certificate (PEM)").describe("The certificate file (PEM)."),
   keyPath: path("the vault's private key (PEM)").describe("The private key file (PEM)."),
-  caPath: path("the authority's certificate (PEM)").describe("The CA certificate file (PEM)."),
+  caPath: path("the CA certificate (PEM)").describe("The CA certificate file (PEM)."),
 });
 
 const INTERFACE = /^[^/\s,=]{1,15}$/;
@@ -58,26 +58,26 @@ const network = object("an object with bridge or tap", {
 }).refine(({ bridge, tap }) => (bridge === undefined) !== (tap === undefined), "must have either bridge or tap");
 
 const proof = object("an object with port or text", {
-  port: wholeNumber("a TCP port of the guest", 1, 65_535)
+  port: wholeNumber("a TCP port of the VM", 1, 65_535)
     .optional()
     .describe("A TCP port of the VM that must accept connections."),
   address: z
-    .ipv4("the guest's IPv4 address")
+    .ipv4("the VM's IPv4 address")
     .optional()
     .describe("The VM's IPv4 address. Only needed if the VM never announces it."),
   text: z
-    .string("a text")
-    .min(1, "a text of the guest's serial console")
-    .max(256, "a text of up to 256")
+    .string("a string")
+    .min(1, "text from the VM's serial console")
+    .max(256, "a string of up to 256 characters")
     .optional()
     .describe("Text that must appear on the serial console."),
 }).refine(({ port, text }) => port !== undefined || text !== undefined, "must have port or text");
 
 const guest = object("an object such as { proof: { port: 5432 } }", {
-  kernel: path("the guest's kernel")
+  kernel: path("the VM's kernel")
     .optional()
     .describe("A kernel on this host, for direct kernel boot. Default: boot from the first disk."),
-  initrd: path("the guest's initial RAM disk").optional().describe("The initial RAM disk. Requires `kernel`."),
+  initrd: path("the VM's initial RAM disk").optional().describe("The initial RAM disk. Requires `kernel`."),
   append: z
     .string("the kernel's command line")
     .max(4_096, "the kernel's command line")
@@ -92,15 +92,15 @@ const guest = object("an object such as { proof: { port: 5432 } }", {
   isWatched: z.boolean("true or false").default(true).describe("Whether late recovery points of this VM are reported."),
 }).refine(({ kernel, initrd, append }) => kernel !== undefined || (initrd === undefined && append === undefined), {
   path: ["kernel"],
-  message: "must be there where initrd or append is",
+  message: "is required with initrd or append",
 });
 
 const site = object("an object such as { guestsMax: 100 }", {
-  guestsMax: wholeNumber("the greatest number of guests", 1, 1_000).default(100).describe("The maximum number of VMs."),
-  gibMax: wholeNumber("the room for this site's points in GiB", 1, 1_000_000_000)
+  guestsMax: wholeNumber("the maximum number of VMs", 1, 1_000).default(100).describe("The maximum number of VMs."),
+  gibMax: wholeNumber("the storage for this site's points in GiB", 1, 1_000_000_000)
     .optional()
     .describe("The storage quota in GiB. Default: unlimited."),
-  guestsPerNamespaceMax: wholeNumber("the greatest number of VMs of one namespace", 1, 1_000)
+  guestsPerNamespaceMax: wholeNumber("the maximum number of VMs of one namespace", 1, 1_000)
     .optional()
     .describe("The maximum number of VMs per namespace. Default: half of `guestsMax`, but at least 10."),
   gibPerNamespaceMax: wholeNumber("the storage for one namespace's points in GiB", 1, 1_000_000_000)
@@ -113,11 +113,11 @@ const site = object("an object such as { guestsMax: 100 }", {
       "Accept points with memory. QEMU trusts the state that it resumes, so a compromised site could take control of " +
         "that QEMU process and, without `sandbox`, of this host.",
     ),
-  objectiveMax: duration("how old the newest point may be")
+  objectiveMax: duration("the maximum age of the latest point")
     .optional()
     .describe("The age, such as 15m, at which a point is late regardless of the site's own RPO."),
   guests: z
-    .record(z.string(), guest, "guests by their names, such as shop/web")
+    .record(z.string(), guest, "VMs by name, such as shop/web")
     .default({})
     .describe("Settings for individual VMs, by names such as shop/web."),
 });
@@ -126,19 +126,17 @@ const hasPeerNames = (named: object): boolean => Object.keys(named).every((name)
 
 const retention = object("an object with recent, recentMax, hourly, daily, weekly and monthly", {
   recent: duration("for how long every point is kept").prefault("30m").describe("How long every point is retained."),
-  recentMax: wholeNumber("how many of them are kept at most", 2, 62)
+  recentMax: wholeNumber("the maximum number of recent points", 2, 62)
     .default(30)
     .describe("The maximum number of recent points."),
-  hourly: duration("for how long a point an hour is kept")
+  hourly: duration("the retention of hourly points")
     .prefault("24h")
     .describe("How long one point per hour is retained."),
-  daily: duration("for how long a point a day is kept")
-    .prefault("10d")
-    .describe("How long one point per day is retained."),
-  weekly: duration("for how long a point a week is kept")
+  daily: duration("the retention of daily points").prefault("10d").describe("How long one point per day is retained."),
+  weekly: duration("the retention of weekly points")
     .prefault("0d")
     .describe("How long one point per week is retained."),
-  monthly: duration("for how long a point a month is kept")
+  monthly: duration("the retention of monthly points")
     .prefault("0d")
     .describe("How long one point per month is retained."),
 }).superRefine((schedule, context) => {
@@ -160,20 +158,18 @@ const timeOfDay = z
   .regex(/^([01][0-9]|2[0-3]):[0-5][0-9]$/, "a time of the day such as 03:00");
 
 const verify = object("an object such as { everyDays: 7 }", {
-  everyDays: wholeNumber("the days from one verification of a guest's points to the next", 0, 365)
+  everyDays: wholeNumber("the days between verifications of a VM's points", 0, 365)
     .default(7)
     .describe("The days between verifications; 0 disables them."),
   at: timeOfDay.default("01:00").describe("The start time, as HH:MM."),
 });
 
 const tests = object("an object such as { everyDays: 7 }", {
-  everyDays: wholeNumber("the days from one test of a guest to the next", 0, 365)
+  everyDays: wholeNumber("the days between tests of a VM", 0, 365)
     .default(7)
     .describe("The days between tests of a VM; 0 disables them."),
   at: timeOfDay.default("03:00").describe("The start time, as HH:MM."),
-  patienceSeconds: wholeNumber("how long a guest may take to start, in seconds", 10, 7_200)
-    .default(300)
-    .describe("The boot timeout."),
+  patienceSeconds: wholeNumber("the boot timeout in seconds", 10, 7_200).default(300).describe("The boot timeout."),
   proof: proof
     .optional()
     .describe("The boot check: `port`, `text` or both. Default: a guest agent response or a serial login prompt."),
@@ -217,7 +213,7 @@ const copies = object("an object with endpoint, bucket, accessKeyIdPath and secr
   secretAccessKeyPath: path("a file with the secret of the access key").describe(
     "A file with the secret access key. It is reloaded when it changes.",
   ),
-  caPath: path("the authority's certificate (PEM)")
+  caPath: path("the CA certificate (PEM)")
     .optional()
     .describe("The S3 service's CA certificate file. Default: the public CAs."),
   mode: z
@@ -228,7 +224,7 @@ const copies = object("an object with endpoint, bucket, accessKeyIdPath and secr
     .prefault("30d")
     .describe("How long a copy is locked, from the time of copying."),
   every: duration("how often a point is copied").prefault("4h").describe("The interval between copies of each VM."),
-  wholeEvery: duration("how often whole disks are copied")
+  wholeEvery: duration("the interval between full copies")
     .prefault("7d")
     .describe("The interval between full copies, 1 to 64 times `every`. The others are incremental."),
   mibPerSecond: z
@@ -255,7 +251,7 @@ const copies = object("an object with endpoint, bucket, accessKeyIdPath and secr
 export const vaultConfig = object("an object", {
   listen: endpoint(7443).describe("Where sites and operators connect, over mutual TLS."),
   directory: path("the directory of the recovery points").describe("The directory of the recovery points."),
-  // 107 characters is all that a unix socket's path may have.
+  // A Unix socket path is limited to 107 characters.
   runDirectory: path("a directory for sockets")
     .max(60, "a directory for sockets, a path of up to 60 characters")
     .default("/run/twinrun-vault")
@@ -297,10 +293,8 @@ export const vaultConfig = object("an object", {
   qemu: path("QEMU").default("/usr/bin/qemu-system-x86_64").describe("The QEMU executable."),
   sandbox: sandbox.prefault({}).describe("Runs QEMU in a chroot as an unprivileged user, if the vault runs as root."),
   firmware: object("an object with code and variables", {
-    code: path("the code of a UEFI").describe("The firmware code, such as /usr/share/OVMF/OVMF_CODE_4M.fd."),
-    variables: path("the variables that a new machine begins with").describe(
-      "The template of the UEFI variable store.",
-    ),
+    code: path("the UEFI firmware code").describe("The firmware code, such as /usr/share/OVMF/OVMF_CODE_4M.fd."),
+    variables: path("the template of the UEFI variable store").describe("The template of the UEFI variable store."),
   })
     .optional()
     .describe("The UEFI firmware. Default: detected."),
@@ -311,7 +305,7 @@ export const vaultConfig = object("an object", {
     .describe("The minimum log level."),
 }).transform((config) => ({ ...config, lockedFor: config.lockedFor ?? defaultLockMs(config.retention) }));
 
-/** What it takes to read copies on a computer that is no vault. */
+/** The settings needed to read copies on a host that is not a vault. */
 const copiesReader = z.object({ copies, encryptionKeyPath: path("the file with the key").optional() }, "an object");
 
 export type VaultConfig = z.output<typeof vaultConfig>;
@@ -322,12 +316,12 @@ export type RecoveredGuestConfig = SiteConfig["guests"][string];
 export type StartProof = z.output<typeof proof>;
 export type GuestNetwork = z.output<typeof network>;
 
-/** Throws an InputFailure that names every mistake. */
+/** Throws an InputFailure that lists every error. */
 export function parseVaultConfig(value: unknown, subject: string): VaultConfig {
   return parseInput(vaultConfig, value, subject);
 }
 
-/** Parses a configuration in which only `copies` is required. Throws an InputFailure that names every mistake there. */
+/** Parses a configuration in which only `copies` is required. Throws an InputFailure that lists every error. */
 export function parseCopiesReaderConfig(value: unknown, subject: string): CopiesReaderConfig {
   return parseInput(copiesReader, value, subject);
 }
