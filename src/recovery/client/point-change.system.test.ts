@@ -1,4 +1,6 @@
-/** The volume of a guest that moves to a cluster: filled while it runs, then brought to its last point. The vault is a real one. */
+/**
+ * A planned move to a cluster with a real vault: the volume is filled while the guest runs, then updated to its final point.
+ */
 import { afterAll, beforeAll, expect, jest, test } from "@jest/globals";
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -67,7 +69,7 @@ test("what a guest wrote after its volume was filled follows when it has stopped
 
   await bringToPoint(fillingOf(2), 1);
   expect(readFileSync(fillingOf(2).path).equals(disk)).toBe(true);
-  // Of a point that was merged meanwhile nobody knows what has changed.
+  // The changes since a merged point are unknown.
   await bringToPoint(fillingOf(1), 99);
   await bringToPoint(fillingOf(2), 99);
   expect(readFileSync(fillingOf(2).path).equals(disk)).toBe(true);

@@ -1,8 +1,8 @@
 /**
- * Brings a file that holds an earlier recovery point of a disk to a later one, by what has changed. Where the vault has merged the
- * earlier one meanwhile, both sides' hashes are compared.
+ * Incremental update of a disk file from an earlier recovery point to a later one. If the vault has merged the earlier
+ * point, hashes are compared instead.
  *
- * It may be interrupted at any time: what has come is what the later point holds, and the rest comes with the next attempt.
+ * Safe to interrupt: everything written belongs to the later point, and the next attempt fetches the rest.
  */
 import { stat } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -24,7 +24,7 @@ const GRANULE_BYTES = 64 * 1024;
 const WINDOW_GRANULES = 4096;
 const ZEROS = Buffer.alloc(1024 * 1024);
 
-/** `since`: the number of the earlier point. Without the file all of it is read. */
+/** `since`: the number of the earlier point. If the file does not exist, the full disk is read. */
 export async function bringToPoint(filling: PointFilling, since: number): Promise<void> {
   const { path, disk, connect, onTrouble, pauseMs = PAUSE_MS } = filling;
   const isThere = await stat(path).then(Boolean, () => false);
@@ -70,7 +70,7 @@ async function bring(source: PointSource, volume: RawVolume, { filling, since }:
   onProgress(bytes);
 }
 
-/** Zeros count here, unlike in a new file. */
+/** Zeros must be written here, unlike in a new file. */
 async function writeWhole(volume: RawVolume, frame: DiskFrame): Promise<void> {
   if (frame.tag === "blocks") {
     return writeFrame(volume, frame);

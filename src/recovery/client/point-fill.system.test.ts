@@ -58,7 +58,7 @@ function fill(change: Partial<PointFilling> = {}): Promise<void> {
 const listOffsets = (): readonly number[] =>
   vault.questions.flatMap(({ question }) => (question.tag === "readWanted" ? [question.offset / MIB] : []));
 
-test("the file is what the disk held, its holes are holes, and nothing lies beside it", async () => {
+test("the file matches the disk, stays sparse, and no temporary files remain", async () => {
   const progress: number[] = [];
   await fill({ onProgress: (filledBytes) => progress.push(filledBytes) });
   expect(readFileSync(path).equals(disk)).toBe(true);
@@ -71,7 +71,7 @@ test("the file is what the disk held, its holes are holes, and nothing lies besi
   expect(vault.questions.length).toBe(asked);
 });
 
-test("a vault that goes away, falls silent or sends too little is asked again for that part", async () => {
+test("a part is requested again if the vault disconnects, stalls or sends too little", async () => {
   const faults = [
     undefined,
     [],
@@ -85,7 +85,7 @@ test("a vault that goes away, falls silent or sends too little is asked again fo
   expect(readFileSync(path).equals(disk)).toBe(true);
 });
 
-test("a program that is started anew goes on where the last one was", async () => {
+test("a restarted process resumes at the saved position", async () => {
   const stop = new Error("killed");
   script.answer = (question, usual) =>
     question.tag === "readWanted" && question.offset === 3 * MIB ? undefined : usual;
@@ -101,14 +101,14 @@ test("a program that is started anew goes on where the last one was", async () =
   expect(readFileSync(path).equals(disk)).toBe(true);
 });
 
-test("what another point left is not taken for this one's", async () => {
+test("a partial file of another point is not reused", async () => {
   writeFileSync(`${path}.part`, Buffer.alloc(bytes, 1));
   writeFileSync(`${path}.position`, JSON.stringify({ guest: "1", point: 6, disk: 0, bytes, filledBytes: 4 * MIB }));
   await fill();
   expect(readFileSync(path).equals(disk)).toBe(true);
 });
 
-test("a position whose file is gone does not vouch for the next one, of which nothing is filled", async () => {
+test("a saved position whose file is gone is not applied to a new file", async () => {
   writeFileSync(`${path}.position`, JSON.stringify({ guest: "1", point: 7, disk: 0, bytes, filledBytes: 4 * MIB }));
   const stop = new Error("killed");
   const dies = (): never => {
@@ -121,7 +121,7 @@ test("a position whose file is gone does not vouch for the next one, of which no
   expect(readFileSync(path).equals(disk)).toBe(true);
 });
 
-test("what no repetition mends is said at once", async () => {
+test("a permanent error is reported immediately", async () => {
   await expect(fill({ disk: { guest: "1", point: 7, disk: 3, bytes } })).rejects.toThrow(failureWith("NotFound", "3"));
   await expect(fill({ disk: { guest: "1", point: 7, disk: 0, bytes: 2 ** 52 } })).rejects.toThrow(
     failureWith("VolumeTooSmall", String(2 ** 52), varying(/\d+/g)),
@@ -129,7 +129,7 @@ test("what no repetition mends is said at once", async () => {
   expect(troubles).toEqual([]);
 });
 
-test("a vault that stays away is given up with its last words", async () => {
+test("fails with the last error if the vault stays unreachable", async () => {
   await vault.stop();
   await expect(fill()).rejects.toThrow(failureWith("VaultGone", "10"));
 });

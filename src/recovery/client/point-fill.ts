@@ -1,8 +1,8 @@
 /**
- * Fills a file with what a guest's disk held at a recovery point, straight from the vault.
+ * Downloads a guest's disk at a recovery point from the vault into a file.
  *
- * Until it is whole the file is called `FILE.part`, and `FILE.position` says how far it is: a pod that is started anew goes on
- * there. Zeros are not written, so holes stay holes.
+ * Until it is complete the file is named `FILE.part`, and `FILE.position` records the progress, so a restarted pod
+ * resumes there. Zeros are not written, so the file stays sparse.
  */
 import { readFile, rename, rm, stat, statfs } from "node:fs/promises";
 import { dirname } from "node:path";
@@ -14,7 +14,7 @@ import { replaceFile, syncPath } from "../../platform/linux/atomic-file.ts";
 import { type DiskFrame, type PointPart, type VaultReader, VaultReadFailure } from "./vault-reader.ts";
 import { RawVolume } from "../../platform/linux/raw-volume.ts";
 
-/** A conversation with the vault. */
+/** A session with the vault. */
 export interface PointSource {
   read(part: PointPart): AsyncIterable<DiskFrame>;
   readDifference: VaultReader["readDifference"];
@@ -23,13 +23,13 @@ export interface PointSource {
 }
 
 export type PointFilling = {
-  /** The file is there as soon as it is whole. */
+  /** The file appears at this path once it is complete. */
   readonly path: string;
   readonly disk: Omit<PointPart, "offset">;
   readonly connect: () => Promise<PointSource>;
-  /** Is called after each part. */
+  /** Called after each part. */
   readonly onProgress: (filledBytes: number) => void;
-  /** Is called when something failed that is tried again. */
+  /** Called for each error that is retried. */
   readonly onTrouble: (error: Error) => void;
   readonly partBytes?: number | undefined;
   readonly pauseMs?: number | undefined;
@@ -37,11 +37,11 @@ export type PointFilling = {
 
 export class FillFailure extends Failure<{ readonly code: "VolumeTooSmall" | "VaultGone" }> {}
 
-/** So much is asked for at once, and done again after a break. */
+/** The size of one request, and so the most that is repeated after an interruption. */
 const PART_BYTES = 64 * 2 ** 20;
 export const PAUSE_MS = 1_000;
 export const PAUSE_MS_MAX = 30_000;
-/** Attempts in a row that got nowhere, before it is left to a person. */
+/** Consecutive attempts without progress before the download fails. */
 const ATTEMPTS_MAX = 10;
 const decompress = promisify(zstdDecompress);
 
@@ -57,7 +57,7 @@ export async function fillFromPoint(filling: PointFilling): Promise<void> {
   );
   const from = hasPart ? await position.read() : 0;
   if (from === 0) {
-    // In this order: a position that stays would vouch for the file that is begun now.
+    // Remove the position first: a stale one would be applied to the new file.
     await rm(position.path, { force: true });
     await syncPath(dirname(path));
     await rm(`${path}.part`, { force: true });
@@ -86,8 +86,8 @@ async function assertRoom(path: string, bytes: number, filledBytes: number): Pro
 const tooSmall = (bytes: number, freeBytes: number): FillFailure =>
   new FillFailure(
     { code: "VolumeTooSmall" },
-    `the disk has ${bytes} bytes, and the volume has room for ${freeBytes}: use a storage class whose volumes are as large as they ` +
-      "are asked to be (spec.storage.first.storageClassName)",
+    `the disk has ${bytes} bytes, and the volume has space for ${freeBytes}: use a storage class whose volumes are as large as ` +
+      "requested (spec.storage.first.storageClassName)",
   );
 
 type Copying = { readonly volume: RawVolume; readonly position: Position; readonly from: number };
@@ -121,7 +121,7 @@ async function copyParts(filling: PointFilling, { volume, position, from }: Copy
   source?.close();
 }
 
-/** Throws what no repetition would mend. */
+/** Throws if a retry would not help. */
 export function assertTransient(
   error: unknown,
   { bytes, failures }: { readonly bytes: number; readonly failures: number },
@@ -157,11 +157,12 @@ export async function writeFrame(volume: RawVolume, frame: DiskFrame): Promise<v
 }
 
 function damaged(cause?: unknown): never {
-  const says = "blocks of the vault do not unpack to what they are said to be: it is of another version, or damaged";
+  const says =
+    "blocks from the vault do not decompress to their declared size: the vault runs another version or is damaged";
   throw new VaultReadFailure({ code: "Unexpected" }, says, { cause });
 }
 
-/** How far a file is filled, and with what. */
+/** The saved download progress of a file, and the point that it belongs to. */
 class Position {
   readonly path: string;
   readonly #disk: PointFilling["disk"];

@@ -1,9 +1,8 @@
 /**
- * Reads from a vault of recovery points (recovery/core/wire/vault-wire.ts): which guests it has, what a disk held at a point, and
- * that a guest runs elsewhere from now on. One question at a time.
+ * Vault client (recovery/core/wire/vault-wire.ts): lists guests, reads disks at a recovery point, and records that a
+ * guest now runs at another site. One request at a time.
  *
- * Whatever the vault sends is checked: parts of a disk have to come whole and in order. A vault that falls silent ends the
- * conversation.
+ * Every response is validated: the parts of a disk must arrive complete and in order. The session ends after an idle timeout.
  */
 import { type TLSSocket } from "node:tls";
 import { Failure } from "../../lib/failure.ts";
@@ -31,7 +30,7 @@ import { connectSecurely } from "../../platform/net/secure-connect.ts";
 import { type TlsCredentials } from "../../platform/net/tls.ts";
 
 export type VaultReadFailureDetail = {
-  /** `Silent` and `Unexpected` are about the conversation, the others the vault's own. */
+  /** `Silent` (timeout) and `Unexpected` are protocol errors. The other codes come from the vault. */
   readonly code: VaultRefusalCode | "Silent" | "Unexpected";
 };
 export class VaultReadFailure extends Failure<VaultReadFailureDetail> {}
@@ -40,7 +39,7 @@ export type VaultReaderOptions = {
   readonly target: Target;
   readonly credentials: TlsCredentials;
   readonly signal?: AbortSignal | undefined;
-  /** How long the vault may say nothing while it is asked. */
+  /** Idle timeout while a request is pending. */
   readonly silenceMs?: number | undefined;
 };
 
@@ -64,7 +63,7 @@ export class VaultReader {
     this.#silenceMs = silenceMs;
     this.#frames = this.#receive();
     socket.on("timeout", () => {
-      const says = `the vault at ${target.host} port ${target.port} has said nothing for ${silenceMs / 1_000} s`;
+      const says = `the vault at ${target.host} port ${target.port} has not responded for ${silenceMs / 1_000} s`;
       socket.destroy(new VaultReadFailure({ code: "Silent" }, says));
     });
   }
@@ -94,23 +93,23 @@ export class VaultReader {
     return guests;
   }
 
-  /** Retention leaves the point alone for an hour from now. */
+  /** Exempts the point from retention for one hour. */
   async pin(guest: string, point: number): Promise<void> {
     await this.#ask({ tag: "pinWanted", guest, point }, "pinned");
   }
 
-  /** The vault keeps the result for its report. The same test may be told more than once. */
+  /** Sends a test result for the vault's report. Idempotent. */
   async tellTested(guest: string, test: ClusterTest): Promise<void> {
     await this.#ask({ tag: "tested", guest, ...test }, "testNoted");
   }
 
-  /** The guest runs here from now on. Returns its generation. */
+  /** Records that the guest now runs at this site. Returns its generation. */
   async supersede(wanted: Omit<Extract<ToVault, { readonly tag: "startWanted" }>, "tag">): Promise<number> {
     const { generation } = await this.#ask({ tag: "startWanted", ...wanted }, "started");
     return generation;
   }
 
-  /** Has the vault go on with a guest's return from this cluster, or call it off. */
+  /** Advances or cancels a guest's failback from this cluster. */
   async followReturn(
     wanted: Extract<ToVault, { readonly tag: "returnWanted" | "returnCalledOff" }>,
   ): Promise<ReturnProgress> {
@@ -118,7 +117,7 @@ export class VaultReader {
     return { phase, readBytes, obstacle };
   }
 
-  /** Null: its source may run the guest. `takesBack`: it can bring its disks to a point of the vault's. */
+  /** Returns null if the source site may run the guest. `takesBack`: that site can perform a failback. */
   async findOtherSite(guest: string, takesBack: boolean, known?: Whereabouts): Promise<Whereabouts | null> {
     const isSent = known !== undefined && this.#socket.alpnProtocol !== VAULT_PROTOCOL_1;
     const superseded = isSent ? { generation: known.generation, at: known.at } : undefined;
@@ -127,15 +126,15 @@ export class VaultReader {
   }
 
   /**
-   * The disks hold that point. Null: the guest is ours again; else it still runs there, and another point follows. Rejects where the
-   * vault does not give it back any more.
+   * Confirms that the disks hold the point. Returns null if the vault has released the guest; otherwise it still runs
+   * there and another point follows. Rejects if the failback was cancelled.
    */
   async tellReturned(guest: string, point: number): Promise<Whereabouts | null> {
     const { elsewhere } = await this.#ask({ tag: "returned", guest, point }, "site");
     return elsewhere;
   }
 
-  /** 16 bytes a granule, as vault-wire.ts says. */
+  /** 16 bytes per granule; see vault-wire.ts. */
   async readHashes(place: PointPlace, firstGranule: number, count: number): Promise<Buffer> {
     this.#send({ tag: "pointHashesWanted", ...place, firstGranule, count });
     const hashes: Uint8Array[] = [];
@@ -154,8 +153,8 @@ export class VaultReader {
   }
 
   /**
-   * The runs of a disk, and all that has changed there since the newest of these points. False, and the runs alone, where the vault
-   * has none of them any more.
+   * Reads the given runs and everything that has changed since the newest of the given points. If the vault no longer
+   * has any of those points, reads only the runs and returns false.
    */
   async readDifference(wanted: DifferenceWanted, take: (frame: DiskFrame) => Promise<void>): Promise<boolean> {
     const { isKnown } = await this.#ask({ tag: "differenceWanted", ...wanted }, "difference");
@@ -172,7 +171,7 @@ export class VaultReader {
     }
   }
 
-  /** All of a part of a disk, in its order. */
+  /** Reads a range of a disk in ascending order. */
   async *read(part: PointPart): AsyncGenerator<DiskFrame> {
     this.#send({ tag: "readWanted", ...part });
     let at = part.offset;
@@ -233,13 +232,13 @@ export class VaultReader {
     }
   }
 
-  /** The vault's silence counts only while the reader waits for a frame, because the reader's own disk may be slow. */
+  /** The idle timeout runs only while a frame is awaited, because the reader's own disk may be slow. */
   async #next(): Promise<VaultFrame> {
     this.#socket.setTimeout(this.#silenceMs);
     const next = await this.#frames.next();
     this.#socket.setTimeout(0);
     if (next.done === true) {
-      throw parseNetFailure(new Error("the vault ended the conversation"), this.#target);
+      throw parseNetFailure(new Error("the vault closed the connection"), this.#target);
     }
     return next.value;
   }
@@ -258,4 +257,4 @@ export class VaultReader {
 }
 
 const unexpected = (what: string): VaultReadFailure =>
-  new VaultReadFailure({ code: "Unexpected" }, `the vault sent ${what}: it is of another version, or damaged`);
+  new VaultReadFailure({ code: "Unexpected" }, `the vault sent ${what}: it runs another version or is damaged`);
