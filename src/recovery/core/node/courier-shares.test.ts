@@ -25,7 +25,7 @@ test.each([
   expect(findLimit(office, hours * 60 + minutes)).toBe(limit);
 });
 
-test("hours may stand alone, and the whole day is one of them", () => {
+test("time windows need no default limit, and may cover the full day", () => {
   const { hours } = office;
   expect(findLimit({ hours }, 19 * 60)).toBeUndefined();
   expect(findLimit({ hours: [{ from: "00:00", to: "00:00", mibPerSecond: 1 }] }, 700)).toBe(1);
@@ -38,7 +38,7 @@ const courier = (guest: string, isSending: boolean, policy = "far"): CourierDema
   order: { policy, bandwidth: policy === "free" ? undefined : { mibPerSecond: 12 } },
 });
 
-test("those that send divide the limit of their policy, and who begins next knows its part", () => {
+test("active senders divide their policy's limit, and idle ones know their share in advance", () => {
   const couriers = [courier("a", true), courier("b", true), courier("c", false), courier("d", true, "other")];
   const shares = planCourierShares([...couriers, courier("e", true, "free")], 0);
   expect(Object.fromEntries(shares)).toEqual({ a: 6 * MIB, b: 6 * MIB, c: 4 * MIB, d: 12 * MIB, e: undefined });

@@ -1,7 +1,7 @@
 /**
- * What each courier of a node may send to its vault: the limit of the hour, divided among those that have something to send.
+ * Bandwidth shares of a node's couriers: the current limit, divided among those that have data to send.
  *
- * A courier without anything to send is told what it could have if it had, so that it need not ask before it begins.
+ * An idle courier is given the share that it would have if it were sending, so that it can start without a request.
  */
 import { type RecoveryOrder } from "../../../replication/core/journal/recovery-order.ts";
 import { isTimeZone, minuteOfDayAt, parseMinuteOfDay } from "../../../lib/time-zone.ts";
@@ -31,7 +31,7 @@ export function planCourierShares(
   return new Map(shares);
 }
 
-/** MiB a second that count at this minute of the day; undefined while there is no limit. */
+/** The limit in MiB/s at this minute of the day; undefined if unlimited. */
 export function findLimit(bandwidth: RecoveryOrder["bandwidth"], minute: number): number | undefined {
   const hours = bandwidth?.hours?.find(({ from, to }) =>
     isWithin(minute, parseMinuteOfDay(from), parseMinuteOfDay(to)),
@@ -39,7 +39,7 @@ export function findLimit(bandwidth: RecoveryOrder["bandwidth"], minute: number)
   return (hours ?? bandwidth)?.mibPerSecond;
 }
 
-/** What ends before it begins goes past midnight; what ends where it begins is the whole day. */
+/** A window that ends before it starts spans midnight. Equal times mean the full day. */
 const isWithin = (minute: number, from: number, to: number): boolean =>
   from < to ? minute >= from && minute < to : minute >= from || minute < to;
 

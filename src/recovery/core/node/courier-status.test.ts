@@ -23,12 +23,12 @@ const calm: CourierReport = {
 };
 const context = { objectiveSeconds: 60, isLogFull: false, before: undefined };
 
-test("every trouble that a courier has is one of the status, which has one more", () => {
+test("the status supports every courier problem, plus LogFull", () => {
   const ofCourier: readonly (RecoveryTroubleReason | "LogFull")[] = RECOVERY_TROUBLES; // The compiler is the test.
   expect(ofCourier).toHaveLength(7);
 });
 
-test("what a vault says cannot spoil the report on the guest", () => {
+test("invalid values from a vault cannot invalidate the guest's report", () => {
   const odd: PointSummary = {
     number: -1,
     at: "2026-01-31T08:30:00+01:00",
@@ -46,7 +46,7 @@ test("what a vault says cannot spoil the report on the guest", () => {
   expect(courier.ageSeconds).toBe(0);
 });
 
-test("a line that is too slow makes no point look in time for a moment", () => {
+test("on a slow link, points do not briefly appear fresh", () => {
   const late = encodeCourierStatus({ ...calm, ageSeconds: 61, neededMiBPerSecond: 4 }, context);
   expect(late.fresh).toBe(false);
   const sentNow = { ...calm, ageSeconds: 30, neededMiBPerSecond: 4 };

@@ -1,8 +1,8 @@
 /**
- * What an agent writes of the courier that sends a guest's recovery points from its node.
+ * Encodes a courier's report for the GuestPair status.
  *
- * The courier repeats what a vault at another site says. A word of it that the API server does not take would cost the whole report,
- * and with it what the operator knows of the guest; so each is checked here.
+ * The report relays values from a remote vault. If the API server rejected one of them, the operator would lose the
+ * guest's entire status, so each is sanitized here.
  */
 import { type GuestPairStatus } from "../../../api/guest-pair.ts";
 import { LISTED_POINTS_MAX, type ListedPoint, RECOVERY_SENTENCE_MAX } from "../../../api/recovery-schemas.ts";
@@ -11,9 +11,9 @@ import { type CourierReport, type PointSummary } from "../../../replication/core
 type CourierStatus = NonNullable<NonNullable<GuestPairStatus["sides"]>[number]["courier"]>;
 
 export type CourierContext = {
-  /** Undefined while nobody wants any points. */
+  /** Undefined while disaster recovery is disabled. */
   readonly objectiveSeconds: number | undefined;
-  /** Whether the engine's log takes no more. */
+  /** Whether the engine's write log is full. */
   readonly isLogFull: boolean;
   readonly before: CourierStatus | undefined;
 };
@@ -37,8 +37,8 @@ export function encodeCourierStatus(report: CourierReport, context: CourierConte
 }
 
 /**
- * On a line that is too slow each point is in time for a moment. That is no end of the delay, or the status would be written twice
- * for every point.
+ * On a slow link each point briefly meets the RPO. That does not end the violation, or the status would be written
+ * twice per point.
  */
 function isFresh(
   { ageSeconds, neededMiBPerSecond }: CourierReport,
@@ -55,11 +55,11 @@ function findTrouble({ trouble }: CourierReport, isLogFull: boolean): CourierSta
   if (trouble !== undefined) {
     return { reason: trouble.reason, message: trouble.message.slice(0, RECOVERY_SENTENCE_MAX) };
   }
-  const message = "the node's disk takes no more of what is not sent yet, so the guest's disks are read instead";
+  const message = "the node has no disk space to buffer unsent writes, so the VM's disks are read instead";
   return isLogFull ? { reason: "LogFull", message } : undefined;
 }
 
-/** Encodes why a point was not frozen, or not cut together with its group, although that was wanted. */
+/** Encodes why a requested freeze or group snapshot failed. */
 function encodeFailed<Wish extends "notFrozen" | "notTogether">(
   wish: Wish,
   report: CourierReport,
@@ -69,7 +69,7 @@ function encodeFailed<Wish extends "notFrozen" | "notTogether">(
   return at === undefined || message === "" ? {} : { [wish]: { at, message } };
 }
 
-/** A point without a time that can be read is left out. */
+/** Omits a point whose time is invalid. */
 function encodePoint(point: PointSummary): readonly ListedPoint[] {
   const { number, at, kind, group, bytes, hasMemory, lockedUntil, test } = point;
   const [time, lockTime] = [at, lockedUntil].map(encodeTime);

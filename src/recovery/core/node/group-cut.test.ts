@@ -21,7 +21,7 @@ const writeEffect = (effect: GroupCutEffect): string =>
     ? `call ${effect.guest}`
     : `${effect.guest}: ${effect.step.tag === "cut" ? `cut at ${effect.step.atMs}` : `over ${effect.step.why}`.trim()}`;
 
-test("the first one calls the others; all are cut at one instant, and go on when all have cut", () => {
+test("the first ready guest triggers the others; all are cut at one instant, and resume when all are done", () => {
   state = NO_GROUP_CUT;
   expect(say("web", "ready")).toEqual(["call db", "call queue"]);
   expect(say("queue", "ready", 1_100)).toEqual([]);
@@ -31,14 +31,14 @@ test("the first one calls the others; all are cut at one instant, and go on when
   expect(say("db", "ready", 60_000)).toEqual(["call web", "call queue"]);
 });
 
-test("a guest whose points come from elsewhere holds nobody up", () => {
+test("a guest whose points are sent from another node does not block the others", () => {
   state = NO_GROUP_CUT;
   say("web", "ready");
   expect(say("db", "ready", 1_100, ["queue"])).toEqual([textWith("web: over", "queue"), textWith("db: over", "queue")]);
   expect(state).toEqual(NO_GROUP_CUT);
 });
 
-test("what one has said long ago, and given up since, does not count", () => {
+test("a stale update is ignored", () => {
   state = NO_GROUP_CUT;
   say("web", "ready");
   say("db", "ready");

@@ -1,11 +1,11 @@
 /**
- * When the guests of a group are cut for their recovery points: pure. journal/group-cut.ts says why they are cut together.
+ * State machine for a group's simultaneous snapshot (cut). Pure. journal/group-cut.ts gives the rationale.
  *
  *   idle --the first one is ready--> gathering --all are--> cutting --all have cut--> idle
  *                                       |                      |
- *                                       +-- one is missing ----+--> idle, and their points are made singly
+ *                                       +-- one is missing ----+--> idle, and their points are taken separately
  *
- * Each engine has a limit for how long it waits, so nothing here has to end by itself.
+ * Each engine has its own timeout, so none is needed here.
  */
 import { type GroupCutUpdate, type GroupCutStep } from "../../../replication/core/journal/group-cut.ts";
 import { elapsedSince } from "../../../lib/elapsed.ts";
@@ -17,7 +17,7 @@ export type GroupCut = {
   readonly sinceMs: number;
 };
 
-/** What is said to an engine, or to the courier of a guest that is to be cut as well. */
+/** A message to an engine, or to the courier of a guest that must be cut too. */
 export type GroupCutEffect =
   | { readonly to: "engine"; readonly guest: string; readonly step: GroupCutStep }
   | { readonly to: "courier"; readonly guest: string };
@@ -25,10 +25,10 @@ export type GroupCutEffect =
 export type GroupCutMove = { readonly state: GroupCut; readonly effects: readonly GroupCutEffect[] };
 
 export const NO_GROUP_CUT: GroupCut = { tag: "idle", done: [], sinceMs: 0 };
-/** After this time every engine has given the cut up. */
+/** After this time every engine has aborted the cut. */
 const STALE_MS = 10_000;
 
-/** Somebody in the group of `members` has said something. Guests whose points are not sent from here are in `absent`. */
+/** Applies an update from one of `members`. `absent` lists the guests whose points are not sent from this node. */
 export function followGroupCut(
   before: GroupCut,
   { guest, news }: { readonly guest: string; readonly news: GroupCutUpdate },
@@ -61,9 +61,9 @@ function whenReady(state: GroupCut, guest: string, { members, absent, nowMs }: S
 
 function sayWhyNot(members: readonly string[], absent: readonly string[]): string | undefined {
   if (absent.length > 0) {
-    return `no recovery points of ${absent.join(" and ")} are sent from this node, or the first one is still on its way`;
+    return `no recovery points of ${absent.join(" and ")} are sent from this node, or the first one is still in progress`;
   }
-  return members.length > 1 ? undefined : "no other guest of the group has its recovery points sent from this node";
+  return members.length > 1 ? undefined : "no other VM of the group has its recovery points sent from this node";
 }
 
 type Situation = { readonly members: readonly string[]; readonly absent: readonly string[]; readonly nowMs: number };

@@ -1,12 +1,12 @@
 /**
- * Where QEMU listens for whoever talks to the agent in its guest, by its command line:
+ * Finds the socket of the guest agent channel in QEMU's command line:
  *
  *   -chardev socket,id=ID,path=PATH,server=on,wait=off
  *   -device virtserialport,chardev=ID,name=org.qemu.guest_agent.0
  */
 const CHANNEL = "org.qemu.guest_agent.0";
 
-/** Undefined where the guest has no such channel, or one that is no unix socket. */
+/** Undefined if the guest has no such channel, or it is not a Unix socket. */
 export function findGuestAgentChannel(args: readonly string[]): string | undefined {
   const port = listOptions(args, "-device").find(({ name }) => name === CHANNEL);
   const chardev = listOptions(args, "-chardev").find(({ id }) => id !== undefined && id === port?.["chardev"]);
@@ -15,7 +15,7 @@ export function findGuestAgentChannel(args: readonly string[]): string | undefin
 
 type Options = Readonly<Record<string, string | undefined>>;
 
-/** Each use of a flag, by the names of its options. */
+/** Parses the options of each occurrence of a flag. */
 function listOptions(args: readonly string[], flag: string): readonly Options[] {
   const given = args.filter((_, index) => args[index - 1] === flag);
   return given.map((options) => Object.fromEntries(splitOptions(options)));

@@ -7,7 +7,7 @@ import { deriveMachine } from "./recovered-machine.ts";
 
 const words = (line: string): readonly string[] => line.split(" ");
 
-test("the guest of the sample file is described whole", () => {
+test("the guest of the sample file is fully described", () => {
   const path = "config/samples/assignments.yaml";
   const [guest] = parseAssignments(parse(readFileSync(path, "utf8")), path);
   expect(deriveMachine(guest?.qemu.args ?? [], guest?.disks.map(({ id }) => id) ?? [])).toEqual({
@@ -23,7 +23,7 @@ test("the guest of the sample file is described whole", () => {
   });
 });
 
-test("other ways to say it: two dashes, JSON, drives, a boot order, UEFI, QEMU's own defaults", () => {
+test("alternative syntax: two dashes, JSON, drives, a boot order, UEFI, QEMU's own defaults", () => {
   const args = [
     ...words("--M pc-i440fx-9.2 -smp sockets=2,cores=4,threads=2 -m size=1.5G,slots=2"),
     ...words("-drive if=pflash,format=raw,file=/usr/share/code.fd -drive if=ide,id=data,file=/a,,b=c.raw"),
@@ -62,7 +62,7 @@ test.each<{ args: string; doubt: Names }>([
   { args: "-device vmxnet3,netdev=n0", doubt: /vmxnet3 .* virtio/ },
   { args: "-kernel /boot/vmlinuz", doubt: /-kernel .* vault/ },
   { args: "-readconfig /etc/machine.cfg", doubt: /-readconfig .* missing/ },
-])("$args cannot be told", ({ args, doubt }) => {
+])("$args produces a warning", ({ args, doubt }) => {
   const withDisk = args.includes("disk0") ? [] : words("-device virtio-blk-pci,drive=disk0");
   const { doubts } = deriveMachine([...words(args), ...withDisk], ["disk0"]);
   expect(doubts).toEqual([textWith(doubt)]);

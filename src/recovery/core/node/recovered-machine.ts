@@ -1,9 +1,9 @@
 /**
- * What QEMU's arguments say of a guest's hardware, for a vault that is to start it somewhere else.
+ * Derives a guest's hardware description from its QEMU arguments, so that a vault can start it at another site.
  *
- * Read are the ways to write it that QEMU's manual names: options with one or two dashes, values as `key=value,...` or JSON, disks
- * by `-device` or `-drive if=`. What is left out has QEMU's default. What cannot be told from them is a doubt, a sentence for
- * people; then the most common answer is taken.
+ * Supports the syntax in QEMU's manual: one or two dashes, values as `key=value,...` or JSON, disks by `-device` or
+ * `-drive if=`. Omitted options have QEMU's defaults. Anything that cannot be determined gets the most common value and
+ * a warning.
  */
 import { parseQemuValues, type QemuValues as Values } from "../../../lib/qemu-options.ts";
 import { type RecoveredMachine } from "../../../replication/core/journal/recovery-order.ts";
@@ -12,7 +12,7 @@ export type DerivedMachine = { readonly machine: RecoveredMachine; readonly doub
 
 type Bus = RecoveredMachine["disks"][number]["bus"];
 type NicModel = RecoveredMachine["nics"][number]["model"];
-/** `first` is the key of a value that stands without one at the beginning. */
+/** `first` is the implied key of a leading value. */
 type Options = { readonly all: (name: string, first: string) => readonly Values[] };
 
 const BUSES: readonly (readonly [RegExp, Bus])[] = [
@@ -28,7 +28,7 @@ const MODELS: readonly (readonly [RegExp, NicModel])[] = [
   [/^rtl8139$/, "rtl8139"],
 ];
 
-/** `diskIds` in the order of the assignment: as far as `bootindex` says nothing, the guest starts from the first one. */
+/** `diskIds` is in assignment order. Without `bootindex` the guest boots from the first one. */
 export function deriveMachine(args: readonly string[], diskIds: readonly string[]): DerivedMachine {
   const options = readOptions(args);
   const doubts: string[] = [];
@@ -44,7 +44,9 @@ export function deriveMachine(args: readonly string[], diskIds: readonly string[
     doubts.push("-readconfig names a file that is not read here: hardware in it is missing");
   }
   if (options.all("kernel", "file").length > 0) {
-    doubts.push("-kernel names a file of this host: tell the vault of a copy there, in `guests` of its configuration");
+    doubts.push(
+      "-kernel names a file on this host: copy it to the vault and set it under `guests` in the vault's configuration",
+    );
   }
   return { machine, doubts };
 }
@@ -83,13 +85,13 @@ function readMemoryMiB(options: Options, doubts: string[]): number {
   const [, number = "", unit = ""] = /^([0-9]+(?:[.][0-9]+)?)([KMGT]?)B?$/i.exec(size) ?? [];
   const memoryMiB = Math.ceil(Number(number) * (UNIT_MIB[unit.toUpperCase()] ?? 1));
   if (number === "" || memoryMiB === 0) {
-    doubts.push(`-m ${size} is no size that is understood here: the guest gets ${DEFAULT_MEMORY_MIB} MiB of memory`);
+    doubts.push(`-m ${size} is not a recognized size: the VM gets ${DEFAULT_MEMORY_MIB} MiB of memory`);
     return DEFAULT_MEMORY_MIB;
   }
   return memoryMiB;
 }
 
-/** UEFI comes as a flash chip, or as a BIOS file of such a name. */
+/** Detects UEFI from a pflash drive or the name of the BIOS file. */
 function readFirmware(options: Options): RecoveredMachine["firmware"] {
   const machines = [...options.all("machine", "type"), ...options.all("M", "type")];
   const hasFlash = options.all("drive", "file").some((drive) => drive["if"] === "pflash");
@@ -105,7 +107,7 @@ function readChipset(options: Options, doubts: string[]): RecoveredMachine["chip
     return "q35";
   }
   if (!/^pc(-i440fx.*)?$/.test(type)) {
-    doubts.push(`-machine ${type} is none that a vault knows: the guest gets a q35`);
+    doubts.push(`-machine ${type} is not supported by the vault: the VM gets a q35`);
     return "q35";
   }
   return "pc";
@@ -120,7 +122,7 @@ function readDisks(options: Options, diskIds: readonly string[], doubts: string[
       BUSES.find(([pattern]) => pattern.test(device?.["driver"] ?? ""))?.[1] ??
       DRIVE_BUSES[drives.find((drive) => drive["id"] === id)?.["if"] ?? ""];
     if (bus === undefined) {
-      doubts.push(`no -device that is known here has drive=${id}: the disk gets the bus virtio`);
+      doubts.push(`no recognized -device has drive=${id}: the disk gets the virtio bus`);
     }
     const bootIndex = Number(device?.["bootindex"] ?? Infinity);
     return { id, bus: bus ?? "virtio", turn: Number.isNaN(bootIndex) ? Infinity : bootIndex, index };
@@ -131,7 +133,7 @@ function readDisks(options: Options, diskIds: readonly string[], doubts: string[
   return inTurn.map(({ id, bus }) => ({ id, bus }));
 }
 
-/** QEMU numbers the addresses that nobody gave from here on. */
+/** QEMU numbers default MAC addresses from this value. */
 const FIRST_MAC = 0x56;
 
 function readNics(options: Options, doubts: string[]): RecoveredMachine["nics"] {
@@ -150,7 +152,7 @@ function readNics(options: Options, doubts: string[]): RecoveredMachine["nics"] 
   return [...devices, ...legacy, ...oldest].map(({ model, mac }, index) => {
     const known = MODELS.find(([pattern]) => pattern.test(model ?? "e1000"))?.[1];
     if (known === undefined) {
-      doubts.push(`${model ?? ""} is no NIC that a vault knows: the guest gets a virtio one`);
+      doubts.push(`${model ?? ""} is not a NIC that the vault supports: the VM gets a virtio NIC`);
     }
     const numbered = `52:54:00:12:34:${(FIRST_MAC + index).toString(16).padStart(2, "0")}`;
     return { mac: mac ?? numbered, model: known ?? "virtio" };

@@ -48,7 +48,7 @@ function plan(difference: Partial<ObservedPolicy>) {
 const sayConditions = (difference: Partial<ObservedPolicy>): readonly string[] =>
   (plan(difference).conditions ?? []).map(({ type, status, reason }) => `${type} ${status} ${reason}`);
 
-test("a policy that nobody uses is ready, and has nothing to say of points", () => {
+test("an unused policy is ready, and reports nothing about points", () => {
   expect(sayConditions({})).toEqual([
     "Ready True Usable",
     "Reconciling False Settled",
@@ -61,7 +61,7 @@ test("a policy that nobody uses is ready, and has nothing to say of points", () 
   expect(plan({})).toMatchObject({ certificateEndsAt: "2026-03-03T08:30:00Z", guests: { count: 0, fresh: 0 } });
 });
 
-test("a Secret that cannot be used stalls it, with the words of the one who looked", () => {
+test("an unusable Secret stalls the policy with the validation message", () => {
   const credentials = { tag: "unusable", reason: "SecretNotFound", message: "there is no Secret" } as const;
   expect(sayConditions({ credentials }).slice(0, 3)).toEqual([
     "Ready False Stalled",
@@ -75,7 +75,7 @@ test("it sums its guests up, and names those whose points are late", () => {
   const off = buildGuest("off", "NotRunning");
   const guests = [buildGuest("web", "Fresh"), buildGuest("db", "LinkTooSlow", { ageSeconds: 95 }), off];
   const { conditions, ...status } = plan({ guests });
-  // Each guest kept its objective for 25.5 of 28 minutes about which something is known.
+  // Each guest met its RPO for 25.5 of the 28 observed minutes.
   expect(status).toMatchObject({
     guests: { count: 3, fresh: 1 },
     oldestPointSeconds: 95,
@@ -88,7 +88,7 @@ test("it sums its guests up, and names those whose points are late", () => {
   expect(sayConditions({ guests: [guests[0] ?? off, off] })[4]).toBe("RecoveryPointsFresh True Fresh");
 });
 
-test("a node that does not reach the vault is named while it is there itself", () => {
+test("a node that cannot reach the vault is named only while it is available", () => {
   const guests = [buildGuest("web", "Fresh", { node: "node-b", ...unreachable }), buildGuest("db", "Fresh")];
   expect(plan({ guests }).conditions?.[3]).toMatchObject({
     reason: "Unreachable",
@@ -98,7 +98,7 @@ test("a node that does not reach the vault is named while it is there itself", (
   expect(sayConditions({ guests, nodes })[3]).toBe("TargetReachable True Reachable");
 });
 
-test("what was said of the vault stands while the points of its only guest change sides", () => {
+test("the vault's condition is retained while the only guest's sender changes sides", () => {
   const guest = buildGuest("web", "Fresh");
   const side = buildReportedSide("node-a", buildReport());
   const between = { ...guest, pair: { status: { sides: [side] } } as PolicyGuest["pair"] };
@@ -117,13 +117,13 @@ test.each([
   ["RecoveryTested True Passed", "Fresh", { lastTest: passed }],
   ["RecoveryTested False NotPassed", "Fresh", { lastTest: { ...passed, passed: false } }],
   ["RecoveryTested Unknown NotTested", "Fresh", { lastTest: undefined }],
-])("[policy-vault-conditions] a policy repeats what its vault says: %s", (condition, reason, outlook) => {
+])("[policy-vault-conditions] a policy reflects its vault's status: %s", (condition, reason, outlook) => {
   const guest = buildGuest("web", reason);
   const status = { ...guest.status, disasterRecovery: { ...recoveryStatus, ...outlook } } as ProtectedVmStatus;
   expect(sayConditions({ guests: [{ ...guest, status }] })).toContain(condition);
 });
 
-test("a guest that has points and no test is told that the chart's vault makes none by itself", () => {
+test("the condition for an untested guest explains that the chart's vault runs no tests by default", () => {
   const guest = buildGuest("web", "Fresh");
   const status = { ...guest.status, disasterRecovery: { ...recoveryStatus, lastTest: undefined } } as ProtectedVmStatus;
   const tested = plan({ guests: [{ ...guest, status }] }).conditions?.find(({ type }) => type === "RecoveryTested");

@@ -1,6 +1,6 @@
 /**
- * What a DRPolicy's status says: whether guests can use it, whether the nodes reach its vault, and whether the points of its guests
- * are new enough. All of it is what the operator found in the Secret, and what agents report of the couriers of their nodes.
+ * Computes a DRPolicy's status: whether it is usable, whether the nodes reach its vault, and whether its guests meet
+ * the RPO. The inputs are the policy's Secret and the agents' courier reports.
  */
 import { type Condition, type DrPolicyConditionType, type DrPolicyReason } from "../../../api/conditions.ts";
 import { type DrPolicy, type DrPolicyStatus } from "../../../api/dr-policy.ts";
@@ -14,7 +14,7 @@ import { findWithinPercent, summarizeObjective } from "./objective-record.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
 import { CERTIFICATE_WARNING_MS } from "../../../lib/certificate-expiry.ts";
 
-/** What the operator found in the Secret that a DRPolicy names. */
+/** The result of validating a DRPolicy's Secret. */
 export type PolicyCredentials =
   | { readonly tag: "usable"; readonly endsAtMs: number }
   | {
@@ -32,7 +32,7 @@ export type PolicyGuest = {
 
 export type ObservedPolicy = {
   readonly drPolicy: DrPolicy;
-  /** The status as last written; what is in the object may be older. */
+  /** The status as last written; the cached object may be older. */
   readonly previous: DrPolicyStatus | undefined;
   readonly credentials: PolicyCredentials;
   readonly guests: readonly PolicyGuest[];
@@ -48,13 +48,13 @@ const WITHIN_MS = 30 * 86_400_000;
 /** A message names at most this many guests or nodes, because there may be hundreds. */
 const NAMED_MAX = 5;
 const WHY_UNTESTED =
-  ", or could not tell the result; a vault that the chart installs tests nothing unless vault.tests.everyDays is set";
+  ", or the result was inconclusive; a vault that the chart installs tests nothing unless vault.tests.everyDays is set";
 
 export function planDrPolicyStatus(observed: ObservedPolicy): DrPolicyStatus {
   const { drPolicy, previous, credentials, guests, nowMs } = observed;
   const verdicts: Omit<Verdicts, "CertificateExpiring"> = {
     Ready: judgeReady(credentials),
-    Reconciling: { status: "False", reason: "Settled", message: "there is nothing to be made" },
+    Reconciling: { status: "False", reason: "Settled", message: "there is nothing to reconcile" },
     Stalled: judgeStalled(credentials),
     TargetReachable: judgeTarget(observed),
     RecoveryPointsFresh: judgeFreshness(guests),
@@ -95,13 +95,13 @@ const isFresh = (guest: PolicyGuest): boolean => findFreshness(guest)?.status ==
 
 function judgeReady(credentials: PolicyCredentials): Verdicts["Ready"] {
   return credentials.tag === "usable"
-    ? { status: "True", reason: "Usable", message: "guests can use it" }
+    ? { status: "True", reason: "Usable", message: "VMs can use it" }
     : { status: "False", reason: "Stalled", message: credentials.message };
 }
 
 function judgeStalled(credentials: PolicyCredentials): Verdicts["Stalled"] {
   return credentials.tag === "usable"
-    ? { status: "False", reason: "NotStalled", message: "nothing stands in the way" }
+    ? { status: "False", reason: "NotStalled", message: "nothing is blocking it" }
     : { status: "True", reason: credentials.reason, message: credentials.message };
 }
 
@@ -112,7 +112,7 @@ function judgeExpiry({
   if (credentials.tag !== "usable" || credentials.endsAtMs - nowMs > CERTIFICATE_WARNING_MS) {
     return {};
   }
-  const message = `the site's certificate or its authority expires at ${encodeTime(credentials.endsAtMs)}: renew it at the vault, and update the policy's Secret`;
+  const message = `the site's certificate or its CA expires at ${encodeTime(credentials.endsAtMs)}: renew it at the vault, and update the policy's Secret`;
   return { CertificateExpiring: { status: "True", reason: "ExpiresSoon", message } };
 }
 
@@ -129,7 +129,7 @@ function judgeTarget(observed: ObservedPolicy): Verdicts["TargetReachable"] {
   if (missed.length > 0) {
     const from = sayNames([...new Set(missed.map(({ node }) => node))].sort());
     const why = missed[0]?.courier.trouble?.message ?? "";
-    return { status: "False", reason: "Unreachable", message: `${endpoint} is not reached from ${from}: ${why}` };
+    return { status: "False", reason: "Unreachable", message: `${endpoint} is unreachable from ${from}: ${why}` };
   }
   if (couriers.some(({ courier }) => courier.state !== "connecting")) {
     const message = `the nodes that send recovery points reach ${endpoint}`;
@@ -139,7 +139,7 @@ function judgeTarget(observed: ObservedPolicy): Verdicts["TargetReachable"] {
   return said ?? { status: "Unknown", reason: "NotReported", message: "no node has connected to the vault yet" };
 }
 
-/** While another node begins to send the points of a guest, nobody reports for a moment, and what was said last stands. */
+/** While another node takes over sending there is briefly no report, so the previous verdict is retained. */
 function findSaid({ previous }: ObservedPolicy): Verdicts["TargetReachable"] | undefined {
   const found = previous?.conditions?.find(({ type }) => type === "TargetReachable");
   const reason = (["Reachable", "Unreachable"] as const).find((each) => each === found?.reason);
@@ -148,18 +148,18 @@ function findSaid({ previous }: ObservedPolicy): Verdicts["TargetReachable"] | u
 
 function judgeFreshness(guests: readonly PolicyGuest[]): Verdicts["RecoveryPointsFresh"] {
   if (guests.length === 0) {
-    return { status: "Unknown", reason: "NoGuests", message: "no guest uses it yet" };
+    return { status: "Unknown", reason: "NoGuests", message: "no VM uses it yet" };
   }
-  // A guest that does not run has nothing new to keep.
+  // A stopped guest has no new data to send.
   const late = guests.filter((guest) => !isFresh(guest) && findFreshness(guest)?.reason !== "NotRunning");
   const says = sayNames(late.map((guest) => `${guest.name} (${findFreshness(guest)?.reason ?? "NotReported"})`).sort());
   return late.length === 0
-    ? { status: "True", reason: "Fresh", message: "the newest point of every guest is as new as the objective wants" }
-    : { status: "False", reason: "Late", message: `${says}: kubectl twinrun describe says more of each` };
+    ? { status: "True", reason: "Fresh", message: "every VM meets the RPO" }
+    : { status: "False", reason: "Late", message: `${says}: see kubectl twinrun describe for details` };
 }
 
 function judgeStorage(guests: readonly PolicyGuest[]): Verdicts["StorageSufficient"] {
-  const remedy = "give it more room, or let it keep points for a shorter time";
+  const remedy = "add storage, or shorten the retention";
   if (guests.some((guest) => findFreshness(guest)?.reason === "VaultFull")) {
     return { status: "False", reason: "VaultFull", message: `the vault refuses new points: ${remedy}` };
   }
@@ -167,7 +167,7 @@ function judgeStorage(guests: readonly PolicyGuest[]): Verdicts["StorageSufficie
   const days = Math.min(...reports.map(({ fullInDays = Infinity }) => fullInDays));
   if (days < Infinity) {
     const within = days === 0 ? "a day" : `${days + 1} days`;
-    const message = `at the present growth the vault is full within ${within}: ${remedy}`;
+    const message = `at the current growth rate the vault is full within ${within}: ${remedy}`;
     return { status: "False", reason: "RunningOut", message };
   }
   return reports.some(({ newestPoint }) => newestPoint !== undefined)
@@ -181,15 +181,15 @@ function judgeTests(guests: readonly PolicyGuest[]): Verdicts["RecoveryTested"] 
     .sort((one, other) => (one.name < other.name ? -1 : 1));
   const failed = tests.flatMap(({ name, test }) => (test?.passed === false ? [`${name} (${test.message})`] : []));
   if (failed.length > 0) {
-    return { status: "False", reason: "NotPassed", message: `not seen to start in the last test: ${sayNames(failed)}` };
+    return { status: "False", reason: "NotPassed", message: `failed to boot in the last test: ${sayNames(failed)}` };
   }
   const untested = tests.filter(({ test }) => test === undefined).map(({ name }) => name);
   if (untested.length > 0 || guests.length === 0) {
-    const message = `the vault has not tested ${guests.length === 0 ? "any guest" : sayNames(untested)} yet`;
+    const message = `the vault has not tested ${guests.length === 0 ? "any VM" : sayNames(untested)} yet`;
     const hasPoints = guests.some(({ status }) => status?.disasterRecovery?.newestPoint !== undefined);
     return { status: "Unknown", reason: "NotTested", message: hasPoints ? `${message}${WHY_UNTESTED}` : message };
   }
-  return { status: "True", reason: "Passed", message: "every guest has started in its last test at the vault" };
+  return { status: "True", reason: "Passed", message: "every VM booted in its last test at the vault" };
 }
 
 function sayNames(names: readonly string[]): string {

@@ -1,10 +1,10 @@
 /**
- * One volume of a recovered guest, step by step.
+ * Plans the restore of one volume of a recovered guest.
  *
- *   nothing --> claim and pod beside the vault's key --pod ends well--> the volume moves to a claim in the guest's namespace
+ *   nothing --> claim and pod in Twinrun's namespace --pod succeeds--> the volume moves to a claim in the guest's namespace
  *
- * The pod reads from the vault with the operator's certificate, which opens every guest's points. It may not be where tenants can
- * look into a pod, so the volume is filled in the namespace of the installation and given to the guest's own claim when it is
+ * The pod reads from the vault with the operator's certificate, which can read every guest's points. Tenants must not be able to
+ * inspect that pod, so the volume is filled in the namespace of the installation and given to the guest's own claim when it is
  * full.
  */
 import { type ProtectedVmSpec } from "../../../api/protected-vm.ts";
@@ -29,7 +29,7 @@ export type Filling = {
   readonly actions: readonly Action[];
   readonly filledBytes: number;
   readonly waitsFor?: string;
-  /** What a person has to do. */
+  /** A problem that needs user action. */
   readonly trouble?: string;
 };
 
@@ -49,7 +49,7 @@ export type FillSpec = {
   readonly isOurs: boolean;
   /** A later point follows, so the volume stays where it is filled. */
   readonly isAhead: boolean;
-  /** What was filled ahead; undefined where nothing was. */
+  /** The point that was pre-copied, if any. */
   readonly copiedPoint: number | undefined;
 };
 
@@ -93,8 +93,8 @@ const readContainer = (pod: LauncherPod | undefined): ContainerStatus | undefine
 function judgeClaim(claim: Claim, { disk, origin }: FillSpec, { filler, target, source, pod }: Seen): Filling {
   if (!isOfRecovery(claim, origin)) {
     const trouble =
-      `PersistentVolumeClaim ${target.namespace}/${target.name} is there already, and is none of this recovery: delete it if you do not need its data, or ` +
-      "recover the guest with a ProtectedVM of another name";
+      `PersistentVolumeClaim ${target.namespace}/${target.name} already exists and does not belong to this recovery: delete it if you do not need its data, or ` +
+      "recover the VM with a ProtectedVM of another name";
     return { actions: [], filledBytes: 0, trouble };
   }
   return claim.status?.phase === "Bound"
@@ -114,7 +114,7 @@ function planReading(observed: Observed, wish: FillSpec, { filler, source, pod }
   };
 }
 
-/** Why the pod does not run, if it is not just being made. */
+/** Formats why the pod is waiting, unless it is just being created. */
 function sayStuck(pod: LauncherPod | undefined): string {
   const { reason = "", message } = readContainer(pod)?.state?.waiting ?? {};
   return reason === "" || reason === "ContainerCreating" ? "" : ` (${message ?? reason})`;
@@ -124,7 +124,7 @@ function planMove(observed: Observed, wish: FillSpec, { filler, target, source }
   const { disk } = wish;
   const volume = readText(source?.spec, "volumeName");
   if (source === undefined || volume === undefined) {
-    // Somebody has deleted the claim, and what was in it.
+    // The claim was deleted, along with its data.
     return { actions: [removePod(filler)], filledBytes: 0, waitsFor: `disk ${disk.name} to be read once more` };
   }
   return {
@@ -146,7 +146,7 @@ function planRetry(
 ): Filling {
   const { exitCode, finishedAt, message = "" } = ended;
   const isOver = elapsedSince(Date.parse(finishedAt ?? "") || 0, nowMs) >= RETRY_MS;
-  const why = message.trim() === "" ? `its pod ended with status ${exitCode}` : message.trim();
+  const why = message.trim() === "" ? `its pod exited with status ${exitCode}` : message.trim();
   return {
     actions: isOver ? [removePod(filler)] : [],
     filledBytes: disk.filledBytes,
@@ -160,7 +160,7 @@ const isNamed = ({ namespace, name }: ClusterObject["metadata"], wanted: ObjectN
 const create = (object: ClusterObject): Action => ({ tag: "createObject", object });
 const removePod = ({ name }: ObjectName): Action => ({ tag: "recover", step: { tag: "removePod", name } });
 
-/** The pod first, because a claim does not go while a pod has it. */
+/** Removes the pod first, because a claim in use cannot be deleted. */
 export function planFillerRemoval(filler: ObjectName, hasPod: boolean, source: Claim | undefined): readonly Action[] {
   if (hasPod) {
     return [removePod(filler)];
@@ -173,7 +173,7 @@ export function planFillerRemoval(filler: ObjectName, hasPod: boolean, source: C
           kind: "PersistentVolumeClaim",
           name: filler,
           uid: source.metadata.uid,
-          why: "its volume is where it belongs",
+          why: "its volume has moved to the VM's claim",
         },
       ];
 }
@@ -198,7 +198,7 @@ function encodeSource(observed: Observed, name: ObjectName, { identity, disk, or
 
 type Target = FillSpec & { readonly volume: string; readonly target: ObjectName };
 
-/** Without the guest's label where it is to stay: what has that label is deleted when no side of the guest uses it. */
+/** A claim that must be retained omits the guest's label: labeled claims are deleted when no side uses them. */
 function encodeTarget({ protectedVm }: Observed, { spec }: Claim, wish: Target): ClusterObject {
   const { identity, origin, isOurs, target, volume } = wish;
   const { labels, annotations } = encodeMarks(identity);

@@ -7,7 +7,7 @@ const timeOf = (minute: number): string => new Date(startMs + 60_000 * minute).t
 
 type Said = { readonly minute: number; readonly reason: string; readonly newest?: number };
 
-/** What the status says after all of it was written, one after the other. */
+/** Returns the status after applying all observations in order. */
 function tell(...said: readonly Said[]): DisasterRecoveryStatus {
   const calm: DisasterRecoveryStatus = { policy: "far-away", objectiveSeconds: 60 };
   return said.reduce((status, { minute, reason, newest }) => {
@@ -41,7 +41,7 @@ test("the record begins with the first point, and knows when the points were lat
   });
 });
 
-test("time in which nobody looked is neither kept nor missed", () => {
+test("unobserved time counts as neither met nor missed", () => {
   const status = tell(
     { minute: 0, reason: "Fresh", newest: 0 },
     { minute: 1, reason: "Fresh", newest: 1 },
@@ -57,7 +57,7 @@ test("time in which nobody looked is neither kept nor missed", () => {
   expect(findWithinPercent(summary === undefined ? [] : [summary])).toBe(76.92);
 });
 
-test("of a lapse that still lasts only the part counts that was asked for", () => {
+test("an ongoing violation counts only within the requested period", () => {
   const status = tell({ minute: 0, reason: "Fresh", newest: 0 }, { minute: 10, reason: "VaultFull" });
   expect(summarizeObjective(status, { fromMs: startMs + 60_000 * 25, nowMs: startMs + 60_000 * 30 })).toMatchObject({
     keptMs: 0,
@@ -68,7 +68,7 @@ test("of a lapse that still lasts only the part counts that was asked for", () =
   expect(summarizeObjective(tell({ minute: 0, reason: "FirstCopy" }), { fromMs: 0, nowMs: startMs })).toBeUndefined();
 });
 
-test("a full record forgets the oldest lapse, and says since when it counts", () => {
+test("a full history drops the oldest violation and moves its start time", () => {
   const many = Array.from({ length: LAPSES_MAX + 1 }, (_, index) => [
     { minute: 2 * index + 1, reason: "Late" },
     { minute: 2 * index + 2, reason: "Fresh" },

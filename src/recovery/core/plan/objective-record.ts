@@ -1,9 +1,9 @@
 /**
- * For how long the recovery points of a guest were as new as their objective wants, and for how long not. The status keeps the
- * periods in which they were not (lapses), so it is written only when one begins or ends, and any operator goes on with the record.
+ * RPO compliance history of a guest. The status stores only the violations (`lapses`), so it is written only when one
+ * starts or ends, and any operator instance can continue it.
  *
- * What nobody saw is no success. While no operator runs, the last status grows old: when the newest point is then much later than
- * the one that was known, the time in between is a lapse of its own (NotObserved), which counts neither way.
+ * Unobserved time is not a success. If the latest point is much later than the last known one, no operator was running,
+ * and the gap is recorded as NotObserved, which counts neither way.
  */
 import { type DisasterRecoveryStatus, type Lapse, LAPSES_MAX } from "../../../api/recovery-schemas.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
@@ -22,7 +22,7 @@ export type Moment = {
 
 /** Reports come about once a minute, and rarely later than after a few. */
 const UNSEEN_MS = 600_000;
-/** Periods of which nobody can say how new the points were, or in which the guest ran elsewhere. */
+/** Periods in which the age of the points is unknown, or the guest ran elsewhere. */
 const UNCOUNTED: readonly string[] = ["NotRunning", "NotReported", "NotObserved", "Superseded"];
 
 const isCounted = ({ reason }: Pick<Lapse, "reason">): boolean => !UNCOUNTED.includes(reason);
@@ -53,7 +53,7 @@ function endLapse(
     : lapses;
 }
 
-/** The reason may become known later than the lapse; time that counts and time that does not are kept apart. */
+/** The reason may become known after the violation starts. Counted and uncounted time get separate entries. */
 function goOn(lapses: readonly Lapse[], reason: string, now: string): readonly Lapse[] {
   const [latest, ...earlier] = lapses;
   if (latest === undefined || latest.until !== undefined) {
@@ -66,13 +66,13 @@ function goOn(lapses: readonly Lapse[], reason: string, now: string): readonly L
 }
 
 export type ObjectiveSummary = {
-  /** The time from which something is known, within the period that was asked for. */
+  /** The start of the available data within the requested period. */
   readonly sinceMs: number;
   readonly keptMs: number;
   readonly missedMs: number;
   readonly unknownMs: number;
   readonly missedCount: number;
-  /** The greatest age that a newest point reached while it was too old; undefined if none ever was. */
+  /** The maximum age of the latest point during a violation; undefined if there was none. */
   readonly worstAgeSeconds: number | undefined;
 };
 
@@ -100,12 +100,12 @@ export function summarizeObjective(
     missedMs,
     unknownMs,
     missedCount: missed.length,
-    // A lapse begins when the newest point is just as old as it may be.
+    // A violation starts when the latest point's age equals the RPO.
     worstAgeSeconds: missed.length === 0 ? undefined : Math.round(longestMs / 1_000) + objectiveSeconds,
   };
 }
 
-/** In percent, to two digits after the point; undefined while nothing is known. */
+/** A percentage with two decimals; undefined without data. */
 export function findWithinPercent(summaries: readonly ObjectiveSummary[]): number | undefined {
   const [keptMs, missedMs] = (["keptMs", "missedMs"] as const).map((part) =>
     summaries.reduce((sum, summary) => sum + summary[part], 0),

@@ -19,7 +19,7 @@ test.each<[string, Json]>([
   ["pods without another label", expression("DoesNotExist", "app")],
   ["pods that are not of another kind", expression("NotIn", "kubevirt.io", ["virt-handler"])],
   ["pods with a label that it has", expression("Exists", "kubevirt.io")],
-])("a policy for %s opens its network, if it lets anything through", (_, selector) => {
+])("a policy for %s opens its network, if it allows any traffic", (_, selector) => {
   expect([isOpen({ ...selector, ...anybody }), isOpen({ ...selector, ...dns })]).toEqual([true, true]);
   expect(isOpen({ ...selector, ingress: [], policyTypes: ["Ingress", "Egress"] })).toBe(false);
 });
@@ -28,6 +28,6 @@ test.each<[string, Json]>([
   ["another label", { podSelector: { matchLabels: { app: "web" } } }],
   ["another value", expression("In", "kubevirt.io", ["virt-handler"])],
   ["a label that it lacks", expression("Exists", "app")],
-])("a policy for pods with %s is none of its", (_, selector) => {
+])("a policy for pods with %s does not apply", (_, selector) => {
   expect(isOpen({ ...selector, ...anybody })).toBe(false);
 });

@@ -1,13 +1,12 @@
 /**
- * Whether a pod is cut off from the network. NetworkPolicies add up: what one of them lets through passes, whatever another one
- * says.
+ * Network isolation check for a pod. NetworkPolicies are additive: traffic that any one of them allows passes.
  *
  * https://kubernetes.io/docs/concepts/services-networking/network-policies/
  */
 import { type Json, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
 import { type ClusterObject } from "../../../cluster/core/objects/cluster-objects.ts";
 
-/** The first policy that lets something into or out of a pod with these labels. */
+/** Finds the first policy that allows traffic to or from a pod with these labels. */
 export const findOpenPolicy = (
   policies: readonly ClusterObject[],
   labels: Readonly<Record<string, string>>,

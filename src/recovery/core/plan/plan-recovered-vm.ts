@@ -54,11 +54,11 @@ export function planRecoveredVm(context: RecoveryContext, recovery: RecoveryStat
 
 function sayRecovered({ point, at, site }: RecoveryStatus, { leftOut }: MadeMachine, nowMs: number): string {
   const minutes = Math.max(0, Math.round((nowMs - Date.parse(at)) / 60_000));
-  const without = leftOut.length === 0 ? "" : `; not taken over from ${site}: ${leftOut.join(", ")}`;
-  return `the guest is made from point ${point}, which is ${minutes} min old${without}`;
+  const without = leftOut.length === 0 ? "" : `; not restored from ${site}: ${leftOut.join(", ")}`;
+  return `the VM is restored from point ${point}, which is ${minutes} min old${without}`;
 }
 
-/** Any other answer has the manifest of the newest point, which an intruder may have sent. */
+/** Any other response has the manifest of the newest point, which an intruder may have sent. */
 const findAnswerForPoint = ({ answer }: RecoveryFacts, { uid, point }: RecoveryStatus): VaultAnswer | undefined =>
   answer?.tag === "listed" && (answer.uid !== uid || answer.point !== point) ? undefined : answer;
 
@@ -68,7 +68,7 @@ function askForMachine({ observed, facts }: RecoveryContext, recovery: RecoveryS
   const isFresh = answer !== undefined && elapsedSince(answer.atMs, observed.nowMs) < VAULT_RESPONSE_TTL_MS;
   const actions: readonly Action[] = isFresh ? [] : [{ tag: "recover", step: { tag: "askVault", guest, uid, point } }];
   if (answer === undefined) {
-    const waitsFor = "the vault to describe the machine";
+    const waitsFor = "the vault to describe the VM";
     return { actions, findings: { recovery, waitsFor, settlesInMs: RECOVERY_REQUEUE_MS }, events: [] };
   }
   const stalled: RecoveryStall =
@@ -81,7 +81,7 @@ function askForMachine({ observed, facts }: RecoveryContext, recovery: RecoveryS
   return { actions, findings: { recovery, stalled }, events: [] };
 }
 
-/** It is started by whoever protects it. */
+/** Created halted; the operator starts it when it protects it. */
 function encodeMachine({ namespace, name }: GuestIdentity, machine: MadeMachine, origin: string): ClusterObject {
   const { labels, spec } = machine;
   return {
@@ -104,15 +104,15 @@ function planTest(context: RecoveryContext, recovery: RecoveryStatus, tested: Te
   }
   if (vmi !== undefined) {
     const judged = judgeTest(vmi, { spec: tested.machine.spec, hadAgent: tested.hadAgent }, observed.nowMs);
-    const waitsFor = `the guest to boot (${vmi.status?.phase ?? "Pending"})`;
+    const waitsFor = `the VM to boot (${vmi.status?.phase ?? "Pending"})`;
     return judged === undefined
       ? { actions: [], findings: { recovery, waitsFor }, events: [] }
       : planJudged(context, { ...recovery, test: judged }, judged);
   }
   if (isolation?.tag === "open") {
     const message =
-      `NetworkPolicy ${namespace}/${isolation.policy} would let the guest of the test into the network: take pods with the label ` +
-      `${TEST_LABEL} out of it, or test in another namespace`;
+      `NetworkPolicy ${namespace}/${isolation.policy} would give the test VM network access: exclude pods with the label ` +
+      `${TEST_LABEL} from it, or test in another namespace`;
     const step = { tag: "isolate", name: isolationPolicyOf(identity), label: guest } as const;
     return {
       actions: [{ tag: "recover", step }],
@@ -126,7 +126,7 @@ function planTest(context: RecoveryContext, recovery: RecoveryStatus, tested: Te
       : [{ tag: "createObject", object: encodeTestInstance(identity, tested.machine, tested.origin) }];
   return {
     actions,
-    findings: { recovery, waitsFor: "the guest of the test", settlesInMs: RECOVERY_REQUEUE_MS },
+    findings: { recovery, waitsFor: "the test VM", settlesInMs: RECOVERY_REQUEUE_MS },
     events: [],
   };
 }

@@ -9,8 +9,8 @@ import { isolationPolicyOf, type RecoveryPlan, type RecoveryContext } from "./re
 type Cleanup = { readonly actions: readonly Action[]; readonly says: string };
 
 /**
- * What was made so far goes, one after the other; undefined when nothing is left. The network stays closed until the guest of a
- * test has ended.
+ * Deletes the objects created so far, in order; undefined when none is left. The network stays isolated until a test VM
+ * is gone.
  */
 export function planRecoveryCleanup(
   { observed, identity }: RecoveryContext,
@@ -21,7 +21,7 @@ export function planRecoveryCleanup(
   const vmi = observed.findVmi({ namespace, name });
   if (vmi !== undefined && isOfRecovery(vmi, origin)) {
     const actions = isGoing(vmi) ? [] : [deleteInstance(vmi, "its test is over")];
-    return { actions, says: `the end of VirtualMachineInstance ${name}` };
+    return { actions, says: `the deletion of VirtualMachineInstance ${name}` };
   }
   const own = known.disks.flatMap((disk) => {
     const filler = fillerOf(identity, observed.settings.namespace, disk);
@@ -34,7 +34,7 @@ export function planRecoveryCleanup(
   });
   const [first] = own;
   if (first !== undefined) {
-    return { actions: own.flatMap(({ rest }) => rest), says: `the end of PersistentVolumeClaim ${first.claim}` };
+    return { actions: own.flatMap(({ rest }) => rest), says: `the deletion of PersistentVolumeClaim ${first.claim}` };
   }
   return undefined;
 }
@@ -44,7 +44,7 @@ function removeClaim(claim: ClusterObject | undefined, origin: string): readonly
     return [];
   }
   const { namespace = "", name, uid } = claim.metadata;
-  const why = "its recovery was given up";
+  const why = "its recovery was cancelled";
   return [{ tag: "deleteObject", kind: "PersistentVolumeClaim", name: { namespace, name }, uid, why }];
 }
 
@@ -53,11 +53,11 @@ export function planRecoveryDeletion(context: RecoveryContext, known: RecoverySt
   const { observed, identity } = context;
   const pods = (known?.disks ?? []).map((disk) => fillerOf(identity, observed.settings.namespace, disk).name);
   const finish: readonly Action[] = [
-    // The operator's copies of pods may not be whole yet.
+    // The operator's pod cache may not be synced yet.
     ...pods.map((name): Action => ({ tag: "recover", step: { tag: "removePod", name } })),
     { tag: "recover", step: { tag: "removeIsolation", name: isolationPolicyOf(identity) } },
     { tag: "removeFinalizer" },
   ];
-  const deleting = rest === undefined ? "the last traces are removed" : `waiting for ${rest.says}`;
+  const deleting = rest === undefined ? "removing the remaining objects" : `waiting for ${rest.says}`;
   return { actions: rest?.actions ?? finish, findings: { recovery: known, deleting }, events: [] };
 }

@@ -1,15 +1,15 @@
 /**
- * A guest that comes back from a recovery point (spec.recoverFrom):
+ * Plans the recovery of a guest from a recovery point (spec.recoverFrom):
  *
- *   asked --vault has it--> chosen --volumes filled--> VirtualMachine: from here on a guest like any other that is adopted
+ *   start --vault has it--> chosen --volumes filled--> VirtualMachine: from here on an ordinary adopted VM
  *                              |
- *                              +--volumes filled--> test instance --> judged; goes with the ProtectedVM
+ *                              +--volumes filled--> test VMI --> evaluated; deleted with the ProtectedVM
  *
- * What was chosen stands in the status, and is written before anything is made: an operator that starts anew goes on with the
- * same point. For a takeover the vault is told before that, so that the guest's former site stands still when it comes back.
+ * The choice is written to the status before anything is created, so a restarted operator continues with the
+ * same point. For a takeover the vault is notified first, so that the source site pauses the guest when it reconnects.
  *
- * A guest that still runs there (`source: Running`) goes on until its volumes are filled. Only then is the vault told. It answers
- * with the guest's last point, and the volumes are brought to that by what has changed.
+ * A guest that still runs there (`source: Running`) continues until its volumes are filled. The vault is then notified and responds
+ * with the guest's last point, and the volumes are updated to it incrementally.
  */
 import { type StalledReason } from "../../../api/conditions.ts";
 import { type RecoveryStatus } from "../../../api/protected-vm.ts";
@@ -68,7 +68,7 @@ export function planRecovery(observed: Observed, identity: GuestIdentity): Recov
   return known === undefined ? planChoice(context) : planVolumes(context, known);
 }
 
-/** Its VirtualMachine was made, and is protected like any other. */
+/** Whether its VirtualMachine has been created. */
 function isRecovered({ protectedVm, previous, virtualMachine }: Observed, { uid, guest }: GuestIdentity): boolean {
   const isRestored = guest !== newGuestName(protectedVm.metadata);
   const isMade =
@@ -76,7 +76,7 @@ function isRecovered({ protectedVm, previous, virtualMachine }: Observed, { uid,
   return protectedVm.spec.recoverFrom?.use === "Takeover" && (isMade || previous?.recovery?.completedAt !== undefined);
 }
 
-/** What the status says of a recovery that is over; undefined where there was none. */
+/** The status of a completed recovery; undefined if there was none. */
 export function keepRecovery({ protectedVm, previous, pair, nowMs }: Observed): RecoveryStatus | undefined {
   const known =
     protectedVm.spec.recoverFrom === undefined
@@ -112,16 +112,14 @@ function planChoice(context: RecoveryContext): RecoveryPlan {
     return stall("VaultUnreachable", says);
   }
   if (answer === undefined || isForEarlierRequest(answer, request)) {
-    return waitFor("the vault to say which recovery points there are", ask);
+    return waitFor("the vault to list its recovery points", ask);
   }
   const isOld = elapsedSince(answer.atMs, observed.nowMs) >= VAULT_RESPONSE_TTL_MS;
   const choice = judgeAnswer(context, answer);
   if (choice.tag === "stalled") {
     return stall(choice.reason, choice.message, isOld ? [ask] : []);
   }
-  return isOld
-    ? waitFor("the vault to say which recovery points there are by now", ask)
-    : planPoint(context, answer, choice);
+  return isOld ? waitFor("the vault to list its current recovery points", ask) : planPoint(context, answer, choice);
 }
 
 const askVault = ({ guest, uid }: RecoverFromSpec): Action => ({
@@ -129,7 +127,7 @@ const askVault = ({ guest, uid }: RecoverFromSpec): Action => ({
   step: { tag: "askVault", guest, uid },
 });
 
-/** Such an answer may lack newer points, or other VMs of the same name. */
+/** Such a response may omit newer points, or other VMs of the same name. */
 const isForEarlierRequest = (answer: VaultAnswer, { uid }: RecoverFromSpec): boolean =>
   answer.tag === "listed" &&
   (answer.point !== undefined || ![undefined, uid, answer.started?.uid].includes(answer.uid));
@@ -166,20 +164,20 @@ function judgeAnswer({ observed, identity, request }: RecoveryContext, answer: V
     : { tag: "stalled", ...refusal };
 }
 
-/** For a takeover the vault has to be told first. */
+/** For a takeover the vault must be notified first. */
 function planPoint({ observed, identity, request }: RecoveryContext, answer: VaultAnswer, found: Found): RecoveryPlan {
   const { uid } = found.kept.guest;
   const started = answer.tag === "listed" && answer.started?.uid === uid ? answer.started : undefined;
   const isTakeover = request.use === "Takeover" && !isMove(request);
   if (isTakeover && started === undefined) {
     return waitFor(
-      `the vault to know that ${request.guest} runs here from now on`,
+      `the vault to record that ${request.guest} runs here from now on`,
       supersede(request, uid, found.kept.site),
     );
   }
   const generation = isTakeover ? started?.generation : undefined;
   const recovery = encodeChoice(identity, request, { ...found, generation });
-  const message = `${request.guest} comes back from recovery point ${recovery.point} of ${recovery.at}${describeNewerDamage(found.kept, found.point)}`;
+  const message = `${request.guest} is being restored from recovery point ${recovery.point} of ${recovery.at}${describeNewerDamage(found.kept, found.point)}`;
   return {
     actions: isMove(request) ? [] : planForgetAsker(observed),
     findings: { recovery, waitsFor: "its volumes", settlesInMs: RECOVERY_REQUEUE_MS },
@@ -203,7 +201,7 @@ const refuseWithoutConsent = ({ guest }: RecoverFromSpec, { namespace }: GuestId
   message: describeMissingConsent(guest, namespace),
 });
 
-/** Finds obstacles before the guest is stopped at its former site. */
+/** Finds blockers before the guest is stopped at its former site. */
 function findObstacleHere(observed: Observed, name: ObjectName): RecoveryStall | undefined {
   const taken = observed.virtualMachine ?? observed.findVmi(name);
   if (taken !== undefined) {
@@ -271,8 +269,8 @@ function planVolumes(context: RecoveryContext, known: RecoveryStatus): RecoveryP
 }
 
 /**
- * While its source sends, the vault merges most points within minutes, and a pod may need longer even to start. After a move the
- * point that was filled ahead is pinned, for the rest is what differs from that one.
+ * While the source is sending, the vault merges most points within minutes, and a pod may take longer just to start.
+ * After a move the pre-copied point is pinned, because it is the base of the remaining changes.
  */
 function planPin(
   { observed, facts: { pinned } }: RecoveryContext,
@@ -283,7 +281,9 @@ function planPin(
   return isPinned ? [] : [{ tag: "recover", step: { tag: "pinPoint", uid, point } }];
 }
 
-/** The volumes have a point of a guest that still runs at its site: now it stands still there, and the rest follows. */
+/**
+ * Final stage of a planned move: after the pre-copy, pauses the guest at its source site and fetches the remaining changes.
+ */
 function planLastPoint(context: RecoveryContext, recovery: RecoveryStatus): RecoveryPlan {
   const { observed, request, facts } = context;
   const { answer } = facts;
@@ -306,14 +306,14 @@ function planLastPoint(context: RecoveryContext, recovery: RecoveryStatus): Reco
     JSON.stringify(lastDisks.map(({ id, bytes }) => [id, bytes])) ===
     JSON.stringify(recovery.disks.map(({ name, bytes }) => [name, bytes]));
   if (!isSame) {
-    // What was filled for another request is removed, and the newest point is chosen.
+    // Changing the request makes the planner remove the volumes and choose the newest point.
     const outdated = { ...recovery, request: "disks that the guest had before" };
-    const waitsFor = "volumes for the disks that the guest has by now";
+    const waitsFor = "volumes for the VM's current disks";
     return { actions: [], findings: { recovery: outdated, waitsFor, settlesInMs: RECOVERY_REQUEUE_MS }, events: [] };
   }
   const disks = recovery.disks.map((disk) => ({ ...disk, filledBytes: 0 }));
   const moved = { ...recovery, copiedPoint: recovery.point, ...point, disks };
-  const waitsFor = "what the guest has written since its volumes were filled";
+  const waitsFor = "the VM's writes since its volumes were filled";
   return {
     actions: planForgetAsker(observed),
     findings: { recovery: moved, waitsFor, settlesInMs: RECOVERY_REQUEUE_MS },

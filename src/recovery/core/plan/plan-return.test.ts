@@ -22,7 +22,7 @@ type Situation = {
   readonly isDeleted?: boolean;
   readonly view?: object;
   readonly hasPolicy?: boolean;
-  /** The API server has not kept the status that the operator remembers. */
+  /** The API server has dropped the status that the operator wrote. */
   readonly isDropped?: boolean;
 };
 
@@ -72,7 +72,7 @@ const failed = (asked: ReturnAnswer["asked"]): ReturnAnswer => ({
   message: "no route",
 });
 
-test("a return begins with the annotation, and names the start and the disks", () => {
+test("a failback starts with the annotation, and names the generation and the disks", () => {
   expect(plan({}).status).toBeUndefined();
   expect(plan({ wish: "false" }).status).toBeUndefined();
   expect(plan({ wish: "true" }).status?.phase).toBe("Asked");
@@ -81,14 +81,14 @@ test("a return begins with the annotation, and names the start and the disks", (
   expect(steps).toEqual([{ tag: "followReturn", id: status?.id, uid: "old", generation: 2, disks }]);
 });
 
-test("the vault is not asked before the stored status shows the return", () => {
+test("the vault is not contacted until the stored status shows the failback", () => {
   const waiting = { status: { phase: "Asked" }, steps: [], recheckAfterMs: 2_000 };
   expect(plan({ wish: "true" })).toMatchObject(waiting);
   expect(plan({ wish: "true", phase: "Asked", isDropped: true })).toMatchObject(waiting);
   expect(plan({ wish: "true", phase: "Sending", ordered: id, isDropped: true }).steps).toHaveLength(1);
 });
 
-test("the vault is asked again after a while, and not at all once the guest has returned", () => {
+test("the vault is polled until the failback is complete", () => {
   const answer = told("followReturn", "Copying");
   expect(plan({ wish: "true", phase: "Sending", answer })).toMatchObject({
     status: { phase: "Copying", vault, crossedBytes: 5 },
@@ -106,7 +106,7 @@ test("the vault is asked again after a while, and not at all once the guest has 
   }
 });
 
-test("only the vault calls off a return that it has agreed to, unless a person abandons it", () => {
+test("only the vault cancels a failback that it has accepted, unless a user abandons it", () => {
   const under = { phase: "Finishing", ordered: id } as const;
   expect(plan({ ...under, answer: failed("followReturn") }).steps).toEqual([{ tag: "callOffReturn", id, uid: "old" }]);
   const answer = failed("callOffReturn");
@@ -119,7 +119,7 @@ test("only the vault calls off a return that it has agreed to, unless a person a
   expect(plan({ phase: "Asked", answer }).status?.phase).toBe("CalledOff");
 });
 
-test("the return that the agents work for goes before the status, and before the next one", () => {
+test("the agents' current failback takes precedence over the status and over the next one", () => {
   expect(plan({ ordered: "return-2", phase: "CalledOff" }).steps).toMatchObject([
     { tag: "callOffReturn", id: "return-2" },
   ]);
@@ -127,7 +127,7 @@ test("the return that the agents work for goes before the status, and before the
   expect(plan({ wish: "true", phase: "CalledOff" }).status?.id).not.toBe(id);
 });
 
-test("a deletion calls the return off, unless it was overtaken", () => {
+test("a deletion cancels the failback, unless it was overtaken", () => {
   const deleted = { wish: "true", isDeleted: true };
   expect(plan({ ...deleted, phase: "Copying", ordered: id })).toMatchObject({
     steps: [{ tag: "callOffReturn", unlessOvertaken: true }],
@@ -142,7 +142,7 @@ test("a deletion calls the return off, unless it was overtaken", () => {
   );
 });
 
-test("obstacles in this cluster are said, and a guest that runs at a third site does not begin to return", () => {
+test("local blockers are reported, and a guest that runs at a third site does not start a failback", () => {
   const withTrouble = (reason: string): object => ({
     sides: [{ report: { courier: { points: [], trouble: { reason, message: "so it is" } } } }],
   });
@@ -156,7 +156,7 @@ test("obstacles in this cluster are said, and a guest that runs at a third site 
   });
 });
 
-test("a guest with a DRPolicy does not begin to return, and one that is given a DRPolicy on its way goes on", () => {
+test("a DRPolicy blocks a new failback, but not one in progress", () => {
   expect(plan({ wish: "true", hasPolicy: true })).toMatchObject({
     status: { phase: "Asked", obstacle: textWith("spec.disasterRecovery") },
     steps: [],

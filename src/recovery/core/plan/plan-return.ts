@@ -1,14 +1,14 @@
 /**
- * A guest that was recovered here goes back to its former site (the annotation twinrun.dev/return). The vault leads the return, and
- * has all of its state (cluster-returns.ts). The operator asks for it again and again, and writes down what it hears:
+ * Plans the failback of a recovered guest to its source site (annotation twinrun.dev/return). The vault drives the failback and
+ * holds its state (cluster-returns.ts). The operator polls it and records the response:
  *
  *   Asked --the vault agrees--> Sending --> Copying --> Stopping --> Finishing --> Returned
- *     +--the annotation goes or the ProtectedVM is deleted, and the vault agrees--> CalledOff
+ *     +--the annotation is removed or the ProtectedVM is deleted, and the vault agrees--> CalledOff
  *     +--the ProtectedVM is deleted, and the guest was started elsewhere meanwhile--> Overtaken
  *
- * From Sending on the guest's agents are told to send its points to that vault (pair-recovery.ts), and that is also how they
- * hear that it has to stand still. So this order is taken away only when the vault has said that the return is called off: without
- * it the guest would go on here, whatever its former site does.
+ * From Sending on the guest's agents send its points to that vault (pair-recovery.ts), and that is also how they
+ * learn that it must pause. So that order is removed only after the vault has confirmed a cancellation: without
+ * it the guest would resume here regardless of the source site.
  */
 import { RECOVERY_ASKED_BY_ANNOTATION } from "../../../api/recover-from.ts";
 import { type RecoveryStatus } from "../../../api/protected-vm.ts";
@@ -28,7 +28,7 @@ export type ReturnPlan = {
   readonly actions: readonly Action[];
   readonly events: readonly PlannedEvent[];
   readonly findings: { readonly recovery: RecoveryStatus; readonly ready?: Verdict<"NotRunning"> };
-  /** A deletion would let the guest run on unprotected, so it waits until the return is complete or called off. */
+  /** A deletion would leave the guest running unprotected, so it waits until the failback is complete or cancelled. */
   readonly holdsDeletion: boolean;
   readonly recheckAfterMs: number | undefined;
 };
@@ -44,11 +44,11 @@ type Known = Omit<ReturnStatus, "message">;
 type Followed = { readonly known: Known; readonly step?: RecoveryStep; readonly askInMs?: number };
 
 const ASK_MS = 2_000;
-/** A vault that does not answer keeps the operator waiting, which has more to do for the guest. */
+/** Back off, because an unresponsive vault blocks the operator's other work on this guest. */
 const ASK_FAILED_MS = 15_000;
 const SOON_MS = 100;
 
-/** For a guest whose recovery is complete. Undefined if nobody has ever asked for its return. */
+/** For a guest whose recovery is complete. Undefined if no failback was ever requested. */
 export function planReturnHome(observed: Observed, view: PairView | undefined): ReturnPlan | undefined {
   const recovery = keepRecovery(observed);
   if (recovery?.use !== "Takeover") {
@@ -69,7 +69,7 @@ function readWish({ protectedVm: { metadata } }: Observed): Wish {
   return value === "true" && metadata.deletionTimestamp === undefined ? "return" : "stay";
 }
 
-/** The return that the agents work for comes first, whatever the status says. The next one begins when they have let go of it. */
+/** The failback in the agents' order takes precedence over the status. The next one starts after that order is removed. */
 function findCurrent({ observed, recovery, wish }: Subject): Known | undefined {
   const { nowMs, protectedVm, pair } = observed;
   const [known, order] = [recovery.return, findReturnOrder(pair)];
@@ -103,8 +103,8 @@ function follow(subject: Subject, current: Known): Followed {
 }
 
 /**
- * What keeps a return from beginning. A CustomResourceDefinition of an earlier release drops the return from the status
- * (crd-compatibility.ts): nobody could follow it, and the next operator would not know of it. So it has to be stored first.
+ * Checks the preconditions of a failback. A CRD of an earlier release drops the failback from the status
+ * (crd-compatibility.ts), hiding it from users and from the next operator. So it must be stored first.
  */
 function findHold(subject: Subject, current: Known): Followed | undefined {
   const refusal = findRefusal(subject);
@@ -127,20 +127,20 @@ function encodeStep({ observed, recovery, wish }: Subject, { id }: Known): Recov
   if (wish === "return") {
     return { tag: "followReturn", id, uid, generation, disks };
   }
-  // Who deletes has not decided to run a second copy of the guest, as who calls an overtaken return off has.
+  // Unlike cancelling an overtaken failback, a deletion is not a decision to run a second copy of the guest.
   const isDeleted = observed.protectedVm.metadata.deletionTimestamp !== undefined;
   return { tag: "callOffReturn", id, uid, ...(isDeleted ? { unlessOvertaken: true } : {}) };
 }
 
-/** The agents listen to one vault. During a return nobody would hear that the vault of a DRPolicy has started the guest. */
+/** Agents connect to one vault only. During a failback they would miss that a DRPolicy's vault has started the guest. */
 function findRefusal({ observed, view }: Subject): string | undefined {
   if (observed.protectedVm.spec.disasterRecovery === undefined) {
     return undefined;
   }
   const courier = findCourier(view);
   return courier !== undefined && isSuperseded(courier)
-    ? "the guest was started at yet another site by its DRPolicy: bring it back here first"
-    : "a guest that returns sends no points by a DRPolicy: take spec.disasterRecovery away";
+    ? "the VM was started at a third site through its DRPolicy: fail it back here first"
+    : "a VM cannot use a DRPolicy during a failback: remove spec.disasterRecovery";
 }
 
 function hear(subject: Subject, current: Known, { progress, vault }: Extract<ReturnAnswer, { tag: "told" }>): Known {
@@ -152,15 +152,15 @@ function hear(subject: Subject, current: Known, { progress, vault }: Extract<Ret
 
 function findObstacleHere({ view, observed }: Subject): string | undefined {
   if (view?.hasEnded === true) {
-    return "the guest is shut down, and only one that runs sends its disks: annotate it with twinrun.dev/start=true";
+    return "the VM is shut down, and must run to send its disks: annotate it with twinrun.dev/start=true";
   }
   const trouble = findReturnOrder(observed.pair) && findCourier(view)?.trouble;
   return trouble === undefined || ["Superseded", "LinkTooSlow", "LogFull"].includes(trouble.reason)
     ? undefined
-    : `the guest's points do not get to the vault: ${trouble.message}`;
+    : `the VM's points do not reach the vault: ${trouble.message}`;
 }
 
-/** Before the vault has agreed the agents were told nothing, so no site can have got the guest. */
+/** Until the vault accepts, the agents have no order, so no other site can have received the guest. */
 function hearFailure(wish: Wish, current: Known, message: string): Known {
   if (wish === "return") {
     return { ...current, obstacle: message };
@@ -168,20 +168,20 @@ function hearFailure(wish: Wish, current: Known, message: string): Known {
   if (wish === "abandon" || current.phase === "Asked") {
     return { ...current, phase: "CalledOff", obstacle: undefined };
   }
-  const remedy = `if the vault is lost and the guest does not run at its former site, annotate it with ${RETURN_ANNOTATION}=abandon`;
-  return { ...current, obstacle: `only the vault can call the return off, but ${message}; ${remedy}` };
+  const remedy = `if the vault is lost and the VM does not run at its source site, annotate it with ${RETURN_ANNOTATION}=abandon`;
+  return { ...current, obstacle: `only the vault can cancel the failback, but ${message}; ${remedy}` };
 }
 
 const PHASE_WORDS: Readonly<Record<ReturnStatus["phase"], (site: string) => string>> = {
-  Asked: (site) => `the vault is asked to let the guest return to ${site}`,
-  Sending: () => "the guest runs here, and the vault gets what it has written since its recovery",
-  Copying: (site) => `the guest runs here, and ${site} brings its disks up to date`,
-  Stopping: () => "the guest is stopped here, and sends its last point",
-  Finishing: (site) => `the guest stands still here, and ${site} gets the rest`,
+  Asked: (site) => `waiting for the vault to accept the failback to ${site}`,
+  Sending: () => "the VM runs here, and sends its changes since the recovery to the vault",
+  Copying: (site) => `the VM runs here, and ${site} brings its disks up to date`,
+  Stopping: () => "the VM is stopped here, and sends its last point",
+  Finishing: (site) => `the VM is paused here, and ${site} receives the remaining changes`,
   Returned: (site) =>
-    `the guest has returned to ${site} with all that it has written; it stays stopped here, and nothing is deleted`,
-  CalledOff: (site) => `the return to ${site} is called off, and the guest stays here`,
-  Overtaken: (site) => `the return to ${site} has ended, because the guest was started elsewhere meanwhile`,
+    `the VM has failed back to ${site} with all its data; it stays stopped here, and nothing is deleted`,
+  CalledOff: (site) => `the failback to ${site} is cancelled, and the VM stays here`,
+  Overtaken: (site) => `the failback to ${site} has ended, because the VM was started elsewhere meanwhile`,
 };
 
 function encodePlan({ observed, recovery }: Subject, { known, step, askInMs }: Followed): ReturnPlan {
@@ -205,7 +205,7 @@ function encodePlan({ observed, recovery }: Subject, { known, step, askInMs }: F
   };
 }
 
-/** The pair of a guest that has no source is not kept up, so its order would never go. */
+/** The pair of a guest without a source is not reconciled, so its order would never be removed. */
 const isOrderToGo = (observed: Observed): boolean =>
   findReturnOrder(observed.pair) !== undefined && findSource(observed).tag === "found";
 
@@ -214,7 +214,7 @@ const encodeReady = ({ protectedVm }: Observed, status: ReturnStatus): Pick<Retu
     ? { ready: { status: "False", reason: "NotRunning", message: status.message } }
     : {};
 
-/** The name goes once the vault has it, as after a takeover. One that comes with the request for the next return stays. */
+/** Removes the requester's name once the vault has it, unless it belongs to the next failback request. */
 function planForgetAsker({ protectedVm: { metadata } }: Observed, { phase }: ReturnStatus): readonly Action[] {
   const { [RECOVERY_ASKED_BY_ANNOTATION]: asker, [RETURN_ANNOTATION]: asked } = metadata.annotations ?? {};
   const isNeeded = asked === "true" && (phase === "Asked" || phase === "CalledOff");

@@ -54,7 +54,7 @@ describe("the guest", () => {
     });
   });
 
-  test("that is not there is named with what to correct", () => {
+  test("that does not exist is reported with the field to correct", () => {
     const choice = chooseGuest([first], { guest: "shop/mail" });
     expect(choice).toMatchObject({ message: textWith("spec.recoverFrom.guest", "NAMESPACE/NAME") });
   });
@@ -83,7 +83,7 @@ describe("the point", () => {
     expect(number(at)).toEqual(textWith(old, newer));
   });
 
-  test("is the newest one if its test could tell nothing, as when the vault had too little memory for it", () => {
+  test("is the newest one if its test was inconclusive, as when the vault had too little memory for it", () => {
     const untried = { ...point(2, newer), test: { at: newer, passed: false, isUnknown: true, message: "" } };
     expect(choosePoint(kept("1", "north", [untried, point(1, old)]), "Latest")).toMatchObject({ value: { number: 2 } });
   });

@@ -1,4 +1,4 @@
-/** Which guest and which recovery point a ProtectedVM means, of those that the vault has. */
+/** Selects the guest and the recovery point that a ProtectedVM refers to. */
 import { type PointSummary, type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
 import { isValidAt } from "../../../api/recover-from.ts";
 import { listUpTo, parseDateTime } from "../../../lib/past-time.ts";
@@ -24,7 +24,7 @@ export function chooseGuest(
   if (first === undefined) {
     const whose = uid === undefined ? "" : ` with the uid ${uid}`;
     return missing(
-      `the vault has no guest ${name}${whose}: spec.recoverFrom.guest must be NAMESPACE/NAME of its ProtectedVM at the site it comes from`,
+      `the vault has no VM ${name}${whose}: spec.recoverFrom.guest must be NAMESPACE/NAME of its ProtectedVM at the source site`,
     );
   }
   if (named.length > 1) {
@@ -47,7 +47,7 @@ function describeCandidate({ guest, site, points }: KeptGuest): string {
 export function choosePoint({ guest, points }: KeptGuest, at: string): VaultChoice<PointSummary> {
   const [newest, ...others] = points.toSorted((one, other) => other.number - one.number);
   if (newest === undefined) {
-    return missing(`the vault has no whole recovery point of ${guest.name} yet: wait for the first one`);
+    return missing(`the vault has no complete recovery point of ${guest.name} yet: wait for the first one`);
   }
   const all = [newest, ...others];
   if (!isValidAt(at)) {
@@ -78,7 +78,7 @@ export function describeNewerDamage({ points }: KeptGuest, chosen: PointSummary)
   return damaged.length === 0 ? "" : `; newer points are damaged: ${damaged.map(({ number }) => number).join(", ")}`;
 }
 
-/** `points`: the youngest first. Damaged ones are included. */
+/** `points`: newest first. Damaged ones are included. */
 function listCandidates(points: readonly PointSummary[], at: string): readonly PointSummary[] {
   if (at === "Latest") {
     return points.filter(

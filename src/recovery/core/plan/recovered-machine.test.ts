@@ -42,7 +42,7 @@ const volumes = [
   { name: "data", persistentVolumeClaim: { claimName: "web-data" } },
 ];
 
-test("without a manifest the machine is as its engine saw it, with its first card on the pod network", () => {
+test("without a manifest the machine is as its engine saw it, with its first NIC on the pod network", () => {
   expect(build()).toEqual({
     labels: {},
     leftOut: [],
@@ -85,7 +85,7 @@ const usual: Json = {
   volumes: [{ name: "system", dataVolume: { name: "elsewhere" } }],
 };
 
-test("a usual manifest brings topology, firmware, order of disks, networks and labels along", () => {
+test("topology, firmware, disk order, networks and labels are copied from the manifest", () => {
   const { spec, labels } = build(usual, { metadata: { labels: { app: "web", "kubevirt.io/size": "small" } } });
   expect(labels).toEqual({ app: "web" });
   expect(spec).toMatchObject({
@@ -109,7 +109,7 @@ test("a usual manifest brings topology, firmware, order of disks, networks and l
   expect(JSON.stringify(spec)).not.toMatch(/Haswell|rhel|10[.]0[.]0[.]1|elsewhere/);
 });
 
-test("what a stranger could reach this cluster with is not taken over, and devices that are missed are named", () => {
+test("fields that would give access to this cluster are not copied, and omitted devices are listed", () => {
   const { spec, leftOut } = build(
     {
       nodeSelector: { role: "master" },
@@ -143,7 +143,7 @@ test("what a stranger could reach this cluster with is not taken over, and devic
   expect(readObject(spec, "domain", "devices")).not.toHaveProperty("hostDevices");
 });
 
-describe("a manifest that is none", () => {
+describe("an invalid manifest", () => {
   test.each(["{", "[]", '"x"', "null", '{"spec":7}', '{"spec":{"template":{"spec":[1]}}}'])(
     "%s is ignored",
     (manifest) => {
@@ -161,7 +161,7 @@ describe("a manifest that is none", () => {
   );
 });
 
-test("the ProtectedVM's own template counts most", () => {
+test("the ProtectedVM's own template takes precedence", () => {
   const network = { networks: [{ name: "lan", multus: { networkName: "dmz" } }] };
   const template = {
     spec: {
@@ -173,7 +173,7 @@ test("the ProtectedVM's own template counts most", () => {
   expect(spec).toMatchObject({ domain: { memory: { guest: "8Gi" }, cpu: { sockets: 2 } }, ...network });
 });
 
-test("each disk has a name of its own that Kubernetes takes", () => {
+test("each disk gets a unique, valid Kubernetes name", () => {
   expect(nameDisks(["ua-root", "Root", "---", "disk", "disk 2"])).toEqual([
     "root",
     "root-2",

@@ -1,10 +1,10 @@
 /**
- * The machine of a recovered guest.
+ * Builds the VM spec of a recovered guest.
  *
- * What the vault has was written by the site that was lost, perhaps by somebody who had broken into it. The operator makes the
- * machine with rights of its own, so nothing is taken over but what is listed here: the size of the machine, and its disks, cards
- * and firmware. No Secret, program, node, volume or device of this cluster can be named there. Whoever needs more says it in
- * virtualMachineTemplate, which is merged over the rest.
+ * The stored manifest comes from the lost site, which may have been compromised, and the operator creates the VM with
+ * its own permissions. So only an allowlist is copied: CPUs, memory, disks, NICs and firmware. The manifest cannot
+ * refer to a Secret, executable, node, volume or device of this cluster. Anything else goes in virtualMachineTemplate,
+ * which is merged on top.
  */
 import { isJson, type Json, mergeJson, readObject, readObjects, readText } from "../../../lib/json-merge.ts";
 import { type RecoveredMachine, type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
@@ -13,7 +13,7 @@ export type MachineBasis = {
   readonly kept: KeptGuest;
   /** The claim of each disk, by the disk's id. */
   readonly claims: ReadonlyMap<string, string>;
-  /** What the ProtectedVM says itself of the machine. */
+  /** The ProtectedVM's virtualMachineTemplate. */
   readonly template: Json | undefined;
 };
 
@@ -21,7 +21,7 @@ export type MadeMachine = {
   readonly labels: Readonly<Record<string, string>>;
   /** The spec of a VirtualMachineInstance. */
   readonly spec: Json;
-  /** What the guest had at its former site, and does not have here; for people. */
+  /** Devices of the original VM that were not restored, for messages. */
   readonly leftOut: readonly string[];
 };
 
@@ -34,7 +34,7 @@ const nameDisk = (id: string): string =>
     .replaceAll(/^-+|-+$/g, "")
     .slice(0, 40);
 
-/** The names of the disks in the guest's spec, in the order of the ids; each a part of a DNS name, and none twice. */
+/** Converts disk ids to unique DNS labels for the VM spec, in the same order. */
 export function nameDisks(ids: readonly string[]): readonly string[] {
   const taken = new Set<string>();
   return ids.map((id) => {
@@ -84,7 +84,7 @@ export function buildMachine({ kept, claims, template }: MachineBasis): MadeMach
   };
 }
 
-/** The `template` of the VirtualMachine in it; empty where there is none, or something else. */
+/** Returns the VirtualMachine's `template`; empty if it is missing or invalid. */
 function parseManifest(text: string | undefined): Json {
   try {
     return readObject(JSON.parse(text ?? "{}"), "spec", "template");
@@ -100,7 +100,8 @@ const texts = (object: Json): Readonly<Record<string, string>> =>
   Object.fromEntries(Object.entries(object).filter((entry): entry is [string, string] => typeof entry[1] === "string"));
 
 /**
- * By labels such as `app: web` Services find the guest. Those of Kubernetes, KubeVirt and Twinrun have a meaning for programs.
+ * Keeps labels such as `app: web`, which Services select. Drops those of Kubernetes, KubeVirt and Twinrun, which
+ * controllers act on.
  */
 const keepLabels = (labels: Json): Readonly<Record<string, string>> =>
   texts(
@@ -115,7 +116,7 @@ const DEVICE_SETTINGS = [
   ...["autoattachGraphicsDevice", "autoattachInputDevice", "autoattachMemBalloon", "autoattachSerialConsole"],
 ];
 
-/** A probe may ask only the guest, and no other host. */
+/** A probe may target only the guest, not another host. */
 function keepProbe(probe: Json): Json {
   const times = pick(probe, [
     "initialDelaySeconds",
@@ -134,14 +135,14 @@ function keepProbe(probe: Json): Json {
   return Object.keys(asks).length === 1 ? { readinessProbe: { ...times, ...asks } } : {};
 }
 
-/** The topology of the manifest counts if it has as many processors as the guest had. */
+/** Uses the manifest's topology if its CPU count matches the guest's. */
 function chooseProcessors({ processors }: RecoveredMachine, told: Json): Json {
   const [sockets, cores, threads] = ["sockets", "cores", "threads"].map((name) => Number(told[name] ?? 1));
   const isSame = (sockets ?? 1) * (cores ?? 1) * (threads ?? 1) === processors;
   return isSame ? pick(told, ["sockets", "cores", "threads"]) : { cores: processors };
 }
 
-/** Licences and cloud-init go by the UUID. */
+/** Licenses and cloud-init depend on the UUID. */
 function chooseFirmware({ firmware }: RecoveredMachine, told: Json): Json {
   const isSecure = readObject(told, "bootloader", "efi")["secureBoot"] === true;
   return {
@@ -178,8 +179,8 @@ const chooseBus = ({ disks }: RecoveredMachine, id: string, told: Json): Json =>
 type Card = { readonly card: Json; readonly network: Json };
 
 /**
- * The cards of the manifest with their networks, as long as these are the pod's or such as every namespace may use; else the
- * first card is on the pod network.
+ * Keeps the manifest's NICs that are on the pod network or on a network open to all namespaces. If the manifest lists
+ * none, the first NIC goes on the pod network.
  */
 function buildCards(machine: RecoveredMachine, spec: Json): readonly Card[] {
   const told = readObjects(spec, "domain", "devices", "interfaces");

@@ -1,10 +1,8 @@
-/**
- * A ProtectedVM that is recovered, as the rest of the plan sees it: one that adopts the VirtualMachine which the recovery makes.
- */
+/** View of a recovered ProtectedVM for the rest of the planner: it adopts the VirtualMachine that the recovery creates. */
 import { machineNameOf } from "../../../api/recover-from.ts";
 import { type ProtectedVm } from "../../../api/protected-vm.ts";
 
-/** Its virtualMachineTemplate only changes the machine while that is made; see RecoveryFacts. */
+/** virtualMachineTemplate applies only while the VM is created; see RecoveryFacts. */
 export function viewRecovered(given: ProtectedVm): ProtectedVm {
   if (given.spec.recoverFrom === undefined) {
     return given;

@@ -1,6 +1,6 @@
 /**
- * Which VMs an administrator lets a namespace recover. A namespace of the same name proves nothing, because at another site it may
- * be another tenant's.
+ * Recovery consent: the VMs that an administrator allows a namespace to recover. A matching namespace name proves
+ * nothing, because at another site it may belong to another tenant.
  */
 import { type VaultQuestion } from "../../../cluster/core/guest/recovery-facts.ts";
 
@@ -21,7 +21,7 @@ export const hasConsent = (sources: readonly string[], guest: string, site?: str
 export const mayAskVault = (sources: readonly string[], { guest, site, point }: VaultQuestion): boolean =>
   point !== undefined || hasConsent(sources, guest, site);
 
-/** Says nothing that the vault knows, not even whether the VM exists. */
+/** Reveals nothing from the vault, not even whether the VM exists. */
 export const describeMissingConsent = (guest: string, namespace: string): string =>
   `recovering ${guest} in namespace ${namespace} needs an administrator's consent for the site that it comes from: ` +
   `kubectl annotate namespace ${namespace} ${CONSENT_ANNOTATION}=SITE:${sourceOf(guest)}`;

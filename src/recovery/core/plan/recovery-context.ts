@@ -31,7 +31,7 @@ export type RecoveryPlan = {
   readonly events: readonly PlannedEvent[];
 };
 
-/** How long an answer of the vault is used. The vault is asked again when nothing comes of the last answer. */
+/** How long a vault response is cached. It is then requested again if it led to no progress. */
 export const VAULT_RESPONSE_TTL_MS = 25_000;
 
 export const RECOVERY_REQUEUE_MS = 100;
@@ -41,7 +41,7 @@ export const describeNameConflict = ({
   metadata: { namespace = "", name },
 }: Pick<ClusterObject, "kind" | "metadata">): RecoveryStall => ({
   reason: "RecoveryFailed",
-  message: `there is a ${kind} ${namespace}/${name} already, which may have newer data: protect it with virtualMachineRef, or recover the guest with a ProtectedVM of another name`,
+  message: `there is a ${kind} ${namespace}/${name} already, which may have newer data: protect it with virtualMachineRef, or recover the VM with a ProtectedVM of another name`,
 });
 
 export const isolationPolicyOf = ({ namespace, guest }: GuestIdentity): ObjectName => ({

@@ -1,4 +1,4 @@
-/** The objects of a recovery, by names that every operator works out again. */
+/** Deterministic names for the objects of a recovery. */
 import { type RecoveryStatus } from "../../../api/protected-vm.ts";
 import { sha256 } from "../../../lib/sha.ts";
 import { type ClusterObject, type ObjectName } from "../../../cluster/core/objects/cluster-objects.ts";
@@ -13,12 +13,14 @@ export const TEST_LABEL = "twinrun.dev/recovery-test";
 
 export type RecoveryDisk = RecoveryStatus["disks"][number];
 
-/** The claim in the guest's namespace. One that cannot be told from a stranger's has the annotation of another recovery. */
+/** Names the claims in the guest's namespace. A name collision is detected through the recovery annotation. */
 export function nameClaims({ name }: GuestIdentity, disks: readonly string[]): readonly string[] {
   return nameDisks(disks).map((disk) => `${name.slice(0, 60)}-${disk}`);
 }
 
-/** The claim and the pod that fills it, in the namespace of the installation, where the key to the vault is. */
+/**
+ * Names the temporary claim and the pod that fills it, in the installation's namespace, which has the vault credentials.
+ */
 export const fillerOf = ({ guest }: GuestIdentity, namespace: string, { claim }: RecoveryDisk): ObjectName => ({
   namespace,
   name: `recovery-${guest}-${sha256(claim).slice(0, 8)}`,

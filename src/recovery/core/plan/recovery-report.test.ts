@@ -32,7 +32,7 @@ type Situation = {
   readonly recovery?: Json | undefined;
 };
 
-/** Of a guest that runs on node-a, whose standby on node-b is in sync. */
+/** Reports on a guest that runs on node-a, with an in-sync standby on node-b. */
 function report(situation: Situation = {}): RecoveryReport | undefined {
   const { couriers = [undefined, fresh], previous, afterMs = 0, policy = { conditions: usable } } = situation;
   const recovery = "recovery" in situation ? situation.recovery : pairRecovery;
@@ -56,7 +56,7 @@ function report(situation: Situation = {}): RecoveryReport | undefined {
   return reportRecovery(observed, viewPair(observed, pair));
 }
 
-/** What the status said, as a later look finds it. */
+/** The stored status, as a later reconcile reads it. */
 function remember({ couriers }: Situation): Partial<ProtectedVmStatus> {
   const said = report({ ...(couriers === undefined ? {} : { couriers }) });
   const condition = { type: "RecoveryPointFresh", lastTransitionTime: at, ...said?.verdict } as const;
@@ -127,13 +127,13 @@ function withLater(): Json {
 describe("while another site runs the guest", () => {
   const away = { state: "standsStill", backlogBytes: 0, points: [], trouble: { reason: "Superseded", message: "ada" } };
 
-  test("the points and the last test stay listed, although no side has heard of them since it started", () => {
+  test("the points and the last test stay listed, although no side has received them since it started", () => {
     const { verdict, status } = report({ couriers: [away, away], previous: remember({}) }) ?? {};
     expect(verdict?.reason).toBe("Superseded");
     expect(status).toMatchObject({ points: courierStatus.points, lastTest: courierStatus.lastTest });
   });
 
-  test("the side whose disks come back is heard before the other one", () => {
+  test("the report of the side that is failing back takes precedence", () => {
     const returns = { ...away, state: "copying", trouble: { reason: "Superseded", message: "disk root is full" } };
     expect(report({ couriers: [away, returns] })?.verdict).toMatchObject({
       reason: "Superseded",
@@ -152,13 +152,13 @@ describe("while the other side begins to send the points", () => {
       const soon = report({ ...silence, previous, afterMs: 60_000 });
       expect(soon?.verdict.reason).toBe("Fresh");
       expect(soon?.status).toMatchObject({ newestPoint: "2026-01-31T08:29:20Z", points: courierStatus.points });
-      // The newest one is 140 s old by then, and looked at again when it is 180 s.
+      // The newest one is 140 s old by then, and checked again when it is 180 s.
       expect(soon?.settlesInMs).toBe(80_000);
       expect(report({ ...silence, previous, afterMs: 140_001 })?.verdict.status).not.toBe("True");
     },
   );
 
-  test("the reason for late points stands, so that nothing flickers", () => {
+  test("the reason for late points is retained, so the condition does not flap", () => {
     const previous = remember({ couriers: [courierStatus] });
     expect(report({ couriers: [], previous })?.verdict).toMatchObject({ status: "False", reason: "LinkTooSlow" });
     expect(report({ couriers: [first], previous })?.verdict.reason).toBe("Late");

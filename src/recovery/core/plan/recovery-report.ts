@@ -1,4 +1,4 @@
-/** What a ProtectedVM's status says of its recovery points: whether the newest is new enough, which there are, how it was before. */
+/** Disaster recovery status of a ProtectedVM: RPO compliance, the list of recovery points, and past violations. */
 import { type Condition, isTrue, type ProtectedVmReason } from "../../../api/conditions.ts";
 import { type DisasterRecoveryStatus, RECOVERY_TROUBLES } from "../../../api/recovery-schemas.ts";
 import { type Courier, findCourier, findReturnOrder, isSuperseded } from "../../../cluster/core/guest/courier-view.ts";
@@ -14,18 +14,19 @@ type RecoveryVerdict = Verdict<ProtectedVmReason["RecoveryPointFresh"]>;
 
 export type RecoveryReport = {
   readonly verdict: RecoveryVerdict;
-  /** Undefined while nobody knows an objective. */
+  /** Undefined while the RPO is unknown. */
   readonly status: DisasterRecoveryStatus | undefined;
   /** The verdict may change after this time, even if nothing else happens. */
   readonly settlesInMs: number | undefined;
 };
 
 /**
- * While the other side begins to send the points, no side reports on them for a moment, and what was said last stands. That all is
- * well stands for so long after the point that was known last has grown too old: that knowledge was up to a minute old itself.
+ * While the other side takes over sending there is briefly no report, and the previous verdict is retained. A healthy
+ * verdict is retained this long after the last known point exceeds the RPO, because that report was itself up to a
+ * minute old.
  */
 const KEPT_MS = 120_000;
-/** What the operator has from couriers. */
+/** The reasons that come from courier reports. */
 const REPORTED = ["FirstCopy", "Late", ...RECOVERY_TROUBLES] as const;
 
 /** The facts from which the verdict on a guest's recovery points is made. */
@@ -66,9 +67,9 @@ function reportPoints(observed: Observed, situation: Situation): RecoveryReport 
   };
 }
 
-/** The courier works for the guest's return to its former site, and its points are none of the DRPolicy's. */
+/** During a failback the courier's points do not belong to the DRPolicy. */
 function reportPause(situation: Situation): RecoveryReport {
-  const message = `no points are sent by DRPolicy ${situation.policy} since the guest's return to its former site began`;
+  const message = `no points are sent by DRPolicy ${situation.policy} since the VM's failback started`;
   const verdict = { status: "Unknown", reason: "NotReported", message } as const;
   return { verdict, status: encodeStatus({ ...situation, courier: undefined }, verdict), settlesInMs: undefined };
 }
@@ -99,7 +100,7 @@ function findCurrentCourier(view: PairView | undefined, observed: Observed): Cou
 const readKnownObjective = (view: PairView | undefined): number | undefined =>
   view?.pair.spec.recovery?.objectiveSeconds;
 
-/** For how long the point that was known last lets the guest count as before; undefined if it does not. */
+/** The time for which the last known point still counts as fresh; undefined if it does not. */
 function findTimeLeft({ previous, said, nowMs }: Situation): number | undefined {
   if (previous?.newestPoint === undefined || said?.status !== "True") {
     return undefined;
@@ -114,25 +115,25 @@ function judgeSuperseded({ courier, view }: Situation): RecoveryVerdict | undefi
   }
   const returning = findReturn(view);
   if (returning !== undefined) {
-    return { status: "False", reason: "Superseded", message: `the guest returns from another site: ${returning}` };
+    return { status: "False", reason: "Superseded", message: `the VM is failing back from another site: ${returning}` };
   }
   const message =
-    `another site runs the guest, so no more points are sent: ${courier.trouble?.message ?? ""}; there, ` +
-    "twinrun vault return or kubectl twinrun recovery return brings it back; to go on here without what it wrote there, " +
-    "end the guest there, then take spec.disasterRecovery away, unless a return has begun";
+    `another site runs the VM, so no more points are sent: ${courier.trouble?.message ?? ""}; there, ` +
+    "twinrun vault failback or kubectl twinrun recovery failback brings it back; to resume here without its changes, " +
+    "stop the VM there, then remove spec.disasterRecovery, unless a failback has started";
   return { status: "False", reason: "Superseded", message };
 }
 
-/** What the side says whose disks come back from the vault. The other side knows only that the guest is away. */
+/** The message of the side whose disks are being restored. The other side only knows that the guest is superseded. */
 function findReturn(view: PairView | undefined): string | undefined {
   const couriers = (view?.sides ?? []).flatMap(({ report, isSilent }) => (isSilent ? [] : (report?.courier ?? [])));
   return couriers.find((courier) => isSuperseded(courier) && courier.state === "copying")?.trouble?.message;
 }
 
-/** What was told to the agents once goes on, whatever becomes of the credentials. */
+/** Once the agents have an order they keep sending, whatever happens to the credentials. */
 function judgePolicy({ drPolicy, pair, protectedVm }: Observed, { policy }: Situation): RecoveryVerdict | undefined {
   if (drPolicy === undefined) {
-    const message = `there is no DRPolicy ${policy}: make it, or name another in spec.disasterRecovery.policyRef`;
+    const message = `there is no DRPolicy ${policy}: create it, or name another in spec.disasterRecovery.policyRef`;
     return { status: "False", reason: "PolicyNotFound", message };
   }
   return pair?.spec.recovery?.policy === policy ? undefined : judgeFirstUse(drPolicy, protectedVm.metadata.namespace);
@@ -171,8 +172,8 @@ function judgeGuest(view: PairView | undefined): RecoveryVerdict | undefined {
   if (view !== undefined && !view.isNew && !view.hasEnded) {
     return undefined;
   }
-  const message = view?.hasEnded === true ? "the guest is shut down" : "the guest does not run yet";
-  return { status: "Unknown", reason: "NotRunning", message: `${message}, so there is nothing to make points of` };
+  const message = view?.hasEnded === true ? "the VM is shut down" : "the VM is not running yet";
+  return { status: "Unknown", reason: "NotRunning", message: `${message}, so no recovery points are taken` };
 }
 
 /** Undefined if the newest point is too old, or there is none. */
@@ -203,14 +204,14 @@ function sayWhyLate({ courier, previous, objectiveSeconds = 0 }: Situation): Rec
     return { status: "False", reason, message: `${what}: ${message}` };
   }
   return isFirst
-    ? { status: "False", reason: "FirstCopy", message: `${what}: the vault receives everything for the first time` }
-    : { status: "False", reason: "Late", message: `${what}; the next one is on its way` };
+    ? { status: "False", reason: "FirstCopy", message: `${what}: the initial copy is in progress` }
+    : { status: "False", reason: "Late", message: `${what}; the next one is in progress` };
 }
 
 const sayWithoutMachine = (view: PairView | undefined): string =>
   view?.pair.spec.recovery === undefined || view.pair.spec.recovery.guest.manifest !== undefined
     ? ""
-    : "; the VirtualMachine is too long to be kept with it, so keep its manifest elsewhere";
+    : "; the VirtualMachine is too large to be stored with it, so keep its manifest elsewhere";
 
 function encodeStatus(situation: Situation, { status, reason }: RecoveryVerdict): DisasterRecoveryStatus | undefined {
   const { policy, objectiveSeconds, courier, previous, nowMs } = situation;
@@ -233,7 +234,7 @@ function encodeStatus(situation: Situation, { status, reason }: RecoveryVerdict)
 const findAge = (courier: Courier | undefined, previous: DisasterRecoveryStatus | undefined): number | undefined =>
   courier?.ageSeconds ?? previous?.ageSeconds;
 
-/** What points were to be, and are not. A courier that has just begun has not tried yet. */
+/** Failed freezes and group snapshots. A courier that has just started has not attempted any yet. */
 function findUnmet(
   courier: Courier | undefined,
   previous: DisasterRecoveryStatus | undefined,
@@ -245,7 +246,7 @@ function findUnmet(
   };
 }
 
-/** A courier that the vault has not welcomed yet knows of no points, which does not mean that there are none. */
+/** Before the vault's `welcome` a courier lists no points, even if some exist. */
 const hasHeardVault = (courier: Courier | undefined): courier is Courier =>
   courier !== undefined && (courier.points.length > 0 || (courier.state !== "connecting" && !isSuperseded(courier)));
 

@@ -1,6 +1,6 @@
 /**
- * The guest of a test: one instance that nobody protects, on the pod network alone, where a NetworkPolicy lets nothing in or out.
- * It has none of the guest's labels, by which Services would send it the clients of the real one.
+ * Recovery test: an unprotected VMI on the pod network only, isolated by a NetworkPolicy. It has none of the guest's
+ * labels, so that Services do not route real clients to it.
  */
 import { type RecoveryStatus } from "../../../api/protected-vm.ts";
 import { encodeTime } from "../../../lib/encode-time.ts";
@@ -33,7 +33,7 @@ export function encodeTestInstance(identity: GuestIdentity, { spec }: MadeMachin
       domain: { devices: { interfaces, autoattachPodInterface: false } },
       networks: interfaces.map(() => ({ name: "isolated", pod: {} })),
       evictionStrategy: "None",
-      // Nobody needs what it has not written yet.
+      // A test VM's unsaved data is not needed.
       terminationGracePeriodSeconds: 0,
     }),
   };
@@ -57,7 +57,7 @@ export function judgeTest(vmi: Vmi, machine: TestedMachine, nowMs: number): Test
   return judged && { ...judged, at: encodeTime(nowMs), durationSeconds: Math.round(ageMs / 1_000) };
 }
 
-/** Tells the vault the result until it has it, for its report and for the condition `RecoveryTested` at the guest's site. */
+/** Sends the result until the vault has stored it, for its report and for the source site's `RecoveryTested` condition. */
 export function planTestReport(
   { uid, point, at: pointAt }: RecoveryStatus,
   { at, result, message, durationSeconds = 0 }: TestResult,
@@ -75,7 +75,7 @@ function judgeBoot(vmi: Vmi, { spec, hadAgent }: TestedMachine, ageMs: number): 
   const { phase = "Pending" } = vmi.status ?? {};
   const after = `after ${Math.round(ageMs / 1_000)} s`;
   if (isFinal(vmi)) {
-    return { result: "Failed", message: `the guest has ended ${after} (${phase})` };
+    return { result: "Failed", message: `the VM stopped ${after} (${phase})` };
   }
   const hasProbe = readPath(spec, "readinessProbe") !== undefined;
   const proof = phase === "Running" ? findProof(vmi, hasProbe) : undefined;
@@ -99,10 +99,10 @@ function judgeSilence({ metadata }: Vmi, hadAgent: boolean, ageMs: number): Judg
 const readAgeMs = ({ metadata }: Vmi, nowMs: number): number =>
   Math.max(0, nowMs - (Date.parse(metadata.creationTimestamp ?? "") || nowMs));
 
-/** What says that the guest has booted, and not only its QEMU. */
+/** Evidence that the guest OS has booted, not just QEMU. */
 function findProof(vmi: Vmi, hasProbe: boolean): string | undefined {
   const isTrue = findCondition(vmi, hasProbe ? "Ready" : "AgentConnected")?.status === "True";
-  const who = hasProbe ? "its readiness probe answered" : "the agent in the guest answered";
+  const who = hasProbe ? "its readiness probe answered" : "the guest agent answered";
   return isTrue ? who : undefined;
 }
 

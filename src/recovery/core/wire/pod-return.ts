@@ -1,7 +1,7 @@
-/** What a return needs to know besides, where the guest's QEMU runs in a pod. */
+/** Additional failback parameters for a guest whose QEMU runs in a pod. */
 import { type ReturnOrder } from "../../../replication/core/journal/recovery-order.ts";
 
 export type PodReturnOrder = ReturnOrder & {
-  /** The ids of the disks that live in the pod. They start afresh as at every boot, so nothing is brought back for them. */
+  /** The ids of the pod's ephemeral disks. They are recreated at every boot, so they are not restored. */
   readonly afresh?: readonly string[] | undefined;
 };

@@ -1,4 +1,4 @@
-/** A vault describes a guest as it is in its newest point, and says what was different in earlier ones. */
+/** Historical view of a guest. The vault describes it as of its newest point, and lists what differed in earlier ones. */
 import { type KeptGuest } from "../../../replication/core/journal/recovery-order.ts";
 
 /** The guest with the disks and the machine that it had at that point. */

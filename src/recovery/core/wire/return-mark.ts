@@ -1,6 +1,6 @@
 /**
- * The file that says that a return has begun to write over a side's disks. The agent makes and removes it, and the courier notes in
- * it whether the disks are whole or hold a part of a point. It is rewritten in place, so any other content means a part, too.
+ * Contents of the failback marker file. The agent creates and removes it, and the courier records in it whether the
+ * disks are consistent or partially restored. It is rewritten in place, so any other content also means partial.
  */
 import { type PodReturnOrder } from "./pod-return.ts";
 
@@ -11,6 +11,6 @@ export const RETURN_MARK = {
 
 export type MarkedReturnOrder = PodReturnOrder & {
   readonly markPath?: string | undefined;
-  /** The monitor of a pod's QEMU that has the disks open, and must not have run when the vault hears that they are back. */
+  /** The QMP socket of the pod's QEMU. It has the disks open, and must not have run when the failback is confirmed. */
   readonly qmpPath?: string | undefined;
 };

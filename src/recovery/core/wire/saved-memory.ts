@@ -1,15 +1,15 @@
 /**
- * The memory of a guest in a vault, from which the guest goes on where it was.
+ * Format of a memory snapshot in a vault, from which a guest can resume.
  *
- * It is kept as two "disks" (vault-wire.ts): the guest's pages, all RAM blocks end to end as ram-blocks.ts numbers them, and
- * what belongs to them, at the beginning of a disk of its own:
+ * It is stored as two "disks" (vault-wire.ts): the guest's pages, all RAM blocks end to end as ram-blocks.ts numbers them, and
+ * the metadata and device state, at the start of a second disk:
  *
  *   u32 bytes of the description, u32 bytes of the device state, little-endian
  *   the description: {@link SavedMemory} as JSON, UTF-8
  *   the device state, as QEMU has saved it
  *
- * QEMU takes a device state only in a machine that is the same to the last device, so the description has the arguments by which a
- * guest could tell one machine from another. What lies behind the devices is left out: no path and no secret is in it.
+ * QEMU loads a device state only into an identical machine, so the description has all arguments that are visible to the
+ * guest. Device backends are omitted, so it contains no paths or secrets.
  */
 import { assert } from "../../../lib/assert.ts";
 import {
@@ -51,13 +51,13 @@ const aMachine = anObject({
   /** The machine type with its version, such as pc-q35-7.2. */
   type: aName,
   accelerator: anAccelerator,
-  /** What the guest has seen of the host's processor; null where it was given a model that QEMU knows by name. */
+  /** The host CPU that was passed through to the guest; null for a named CPU model. */
   processor: orNull(aTextOf(ARGUMENT_LENGTH_MAX)),
   /** QEMU's arguments keep their order, which decides where devices are. */
   arguments: aList(anArgument, ARGUMENTS_MAX),
-  /** Names of arguments of which nobody here knows what they change. */
+  /** Names of unrecognized arguments. */
   unknown: aList(aName, ARGUMENTS_MAX),
-  /** What devices call their drives; `disk` is null for one that is not in the points. */
+  /** Drives by the names that devices refer to; `disk` is null for one that is not in the points. */
   drives: aList(anObject({ name: aName, disk: orNull(aName), bytes: aNumber }), ARGUMENTS_MAX),
   ramBlocks: aList(anObject({ name: aName, bytes: aNumber }), ARGUMENTS_MAX),
 });
@@ -65,12 +65,12 @@ const aMachine = anObject({
 export type SavedMemory = ParsedBy<typeof aMemory>;
 const aMemory = anObject({
   version: (): 1 => 1, // The version is checked before anything else.
-  /** When the guest was so, by the source's clock; milliseconds since 1970. */
+  /** The time of the snapshot by the source's clock, in Unix milliseconds. */
   takenAtMs: aNumber,
   machine: aMachine,
 });
 
-/** What the second disk begins with. */
+/** Encodes the contents of the second disk. */
 export function encodeDevices(memory: SavedMemory, state: Uint8Array): Uint8Array {
   const description = new TextEncoder().encode(JSON.stringify(memory));
   const bytes = HEAD_BYTES + description.length + state.length;
@@ -84,7 +84,7 @@ export function encodeDevices(memory: SavedMemory, state: Uint8Array): Uint8Arra
   return all;
 }
 
-/** How much of the disk is to be read, by its first bytes; undefined: nothing of it makes sense. */
+/** Returns the total length according to the header; undefined if the header is invalid. */
 export function readDevicesBytes(head: Uint8Array): number | undefined {
   const view = new DataView(head.buffer, head.byteOffset, head.byteLength);
   const [description, state] = [view.getUint32(0, true), view.getUint32(4, true)];
@@ -92,7 +92,7 @@ export function readDevicesBytes(head: Uint8Array): number | undefined {
   return description > 0 && description <= DESCRIPTION_BYTES_MAX && bytes <= DEVICES_BYTES ? bytes : undefined;
 }
 
-/** Throws a MessageFailure where the description is none; undefined for one of a later version. */
+/** Throws a MessageFailure for an invalid description; returns undefined for a later version. */
 export function decodeDevices(
   bytes: Uint8Array,
 ): { readonly memory: SavedMemory; readonly state: Uint8Array } | undefined {
@@ -105,7 +105,9 @@ export function decodeDevices(
     : undefined;
 }
 
-/** What /proc/cpuinfo says of the first processor: equal for hosts between which a guest can move that sees all of it. */
+/**
+ * Fingerprints the first CPU in /proc/cpuinfo. A guest with CPU passthrough can move between hosts with equal fingerprints.
+ */
 export function describeProcessor(cpuinfo: string): string {
   const read = (field: string): string => new RegExp(`^${field}\\s*: (.*)$`, "m").exec(cpuinfo)?.[1] ?? "";
   return ["vendor_id", "cpu family", "model", "stepping", "flags"].map(read).join("/");

@@ -1,8 +1,8 @@
 /**
- * Cuts a stream of bytes into the frames of vault-wire.ts.
+ * Streaming decoder for the frames of vault-wire.ts.
  *
- * Every length is checked before anything is allocated for it. The first bytes that are no frame throw, and so does every later push:
- * a stream that lost its place never finds it again. Payloads of frames that were returned are valid for ever.
+ * Every length is checked before memory is allocated. Invalid input throws, and so does every later push, because the
+ * stream cannot be resynchronized. The payloads of returned frames stay valid indefinitely.
  */
 import { FrameSplitter } from "../../../lib/frame-splitter.ts";
 import { type Parse, parseJsonText } from "../../../lib/message-parsers.ts";
@@ -31,7 +31,7 @@ export class VaultDecoder {
   readonly #parse: Parse<ToVault | FromVault>;
   readonly #frames = new FrameSplitter(VAULT_HEADER_BYTES, decodeHeader);
 
-  /** `from`: who sends what is decoded. */
+  /** `from`: the sender of the stream. */
   constructor(from: "courier" | "vault") {
     this.#parse = from === "courier" ? aMessageToVault : aMessageFromVault;
   }
@@ -51,13 +51,13 @@ export class VaultDecoder {
       case "zeros": {
         const { runs, end } = decodeRuns(view, 4, 16);
         if (end !== payload.length) {
-          throw bad("zeros with bytes behind their runs");
+          throw bad("a zeros frame with trailing bytes");
         }
         return { tag, disk: view.getUint8(0), runs };
       }
       case "hashes":
         if ((payload.length - 8) % HASH_BYTES !== 0 || payload.length === 8) {
-          throw bad("half a hash");
+          throw bad("a truncated hash");
         }
         return { tag, disk: view.getUint8(0), firstGranule: view.getUint32(4, true), hashes: payload.subarray(8) };
     }
@@ -76,7 +76,7 @@ function decodeHeader(view: DataView): Header {
   const tag = TAGS.get(view.getUint8(2));
   const length = view.getUint32(4, true);
   if (view.getUint16(0, true) !== VAULT_MAGIC || tag === undefined || view.getUint8(3) !== 0) {
-    throw bad("no header of a frame");
+    throw bad("an invalid frame header");
   }
   if (length < PAYLOAD_BYTES_MIN[tag] || length > VAULT_PAYLOAD_BYTES_MAX[tag]) {
     throw bad(`a ${tag} frame of ${length} bytes`);
@@ -91,12 +91,12 @@ function decodeBlocks(payload: Uint8Array, view: DataView): VaultFrame {
   const data = payload.subarray(end);
   const fits = runs.reduce((sum, { bytes }) => sum + bytes, 0) === rawBytes && rawBytes <= BLOCK_BYTES_MAX;
   if (!fits || data.length === 0 || (!isCompressed && data.length !== rawBytes) || view.getUint8(1) > 1) {
-    throw bad("blocks whose data is not that of their runs");
+    throw bad("blocks whose data does not match their runs");
   }
   return { tag: "blocks", disk: view.getUint8(0), runs, isCompressed, rawBytes, data };
 }
 
-/** The runs whose count stands at `at`, and where the rest begins. */
+/** Decodes the run count at `at` and the runs after it. `end` is the offset that follows them. */
 function decodeRuns(view: DataView, at: number, runBytes: 12 | 16): { readonly runs: DiskRun[]; readonly end: number } {
   const count = view.getUint32(at, true);
   const end = at + 4 + count * runBytes;
@@ -121,6 +121,6 @@ function decodeRuns(view: DataView, at: number, runBytes: 12 | 16): { readonly r
 }
 
 function bad(problem: string): VaultWireFailure {
-  const says = `the other end sent ${problem}: it is no Twinrun, or one of another version`;
+  const says = `the peer sent ${problem}: it is not Twinrun, or runs another version`;
   return new VaultWireFailure({ code: "BadVaultFrame", problem }, says);
 }

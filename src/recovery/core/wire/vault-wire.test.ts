@@ -63,7 +63,7 @@ const frames: readonly VaultFrame[] = [
   { tag: "message", message: end },
 ];
 
-test.each([1, 7, 64, stream.length])("what a courier sends arrives, in pieces of %i bytes", (pieceBytes) => {
+test.each([1, 7, 64, stream.length])("a courier's frames are decoded from chunks of %i bytes", (pieceBytes) => {
   const decoder = new VaultDecoder("courier");
   const decoded: VaultFrame[] = [];
   for (let at = 0; at < stream.length; at += pieceBytes) {
@@ -72,7 +72,7 @@ test.each([1, 7, 64, stream.length])("what a courier sends arrives, in pieces of
   expect(decoded).toEqual(frames);
 });
 
-describe("what is no frame", () => {
+describe("invalid input", () => {
   const zeros = Buffer.concat(encodeZeros(0, [{ offset: 512, bytes: 512 }]));
   const blocks = Buffer.concat(encodeBlocks(0, [{ offset: 0, bytes: 512 }], Buffer.alloc(512)));
   const changed = (bytes: Buffer, at: number, value: number): Buffer => {

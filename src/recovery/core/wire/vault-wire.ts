@@ -1,18 +1,18 @@
 /**
- * The bytes between a courier and the vault that keeps its guest's recovery points. vault-decoder.ts reads them.
+ * Wire protocol between couriers and the vault. vault-decoder.ts is the decoder.
  *
- * The source always dials. Both ends show a certificate of one authority: the source that of its site, `twinrun://site/NAME`, the
- * vault `twinrun://vault/NAME`. Sites are upgraded on their own, so both name the versions that they know when they connect (ALPN,
- * {@link VAULT_PROTOCOLS}), and speak the newest that both do.
+ * The source always dials. Both ends present a certificate from one CA: the source that of its site, `twinrun://site/NAME`, the
+ * vault `twinrun://vault/NAME`. Sites are upgraded independently, so both offer their supported versions when they connect (ALPN,
+ * {@link VAULT_PROTOCOLS}), and use the newest common one.
  *
  *   courier -> vault   hello {guest, disks, term, ...}
  *   vault   -> courier welcome {points, ...}  or  superseded {...}  or  refused {...}, which end the connection
  *   courier -> vault   blocks* zeros* pointEnd {id, ...}
- *   vault   -> courier pointKept {id, points}      the point is whole and durable, and never before that
- *   vault   -> courier site {elsewhere}            at any time: the guest is to move there, so it stands still, and its last point
- *                                                  follows (`lastOf`); null: it is not, so it goes on
+ *   vault   -> courier pointKept {id, points}      the point is complete and durable, and never before that
+ *   vault   -> courier site {elsewhere}            at any time: a planned move, so the guest pauses, and its last point
+ *                                                  follows (`lastOf`); null: cancelled, so it resumes
  *   courier -> vault   hashesWanted {disk, firstGranule, count}
- *   vault   -> courier hashes                      of what it has by then, also of what belongs to no point yet
+ *   vault   -> courier hashes                      of its current data, including that of an unfinished point
  *                   or zeros                       one run of whole granules, in place of many hashes of zeros
  *
  * The memory of a guest has a connection of its own, so that no point of the disks waits for it. Its protocol is
@@ -21,32 +21,32 @@
  *   courier -> vault   hello, memoryOf {point}      what follows is the memory of that point, which the vault has already
  *   courier -> vault   blocks* zeros* pointEnd      with the same id
  *
- * Whoever recovers a guest reads: the operator of the vault's own site all guests, a site only those that are returning to it.
+ * Recovery. The operator of the vault's own site may read all guests, a source site only those that are failing back to it.
  *
  *   reader  -> vault   guestsWanted {name, uid, point}
  *   vault   -> reader  guests {guests}              with a manifest only if the request selects a single guest
  *   reader  -> vault   readWanted {guest, point, disk, offset, bytes}
  *   vault   -> reader  blocks* zeros* readEnd       all of the part, in the order of the disk
- *   reader  -> vault   pinWanted {guest, point}     it is read later, or more than once: retention leaves it alone for an hour
+ *   reader  -> vault   pinWanted {guest, point}     exempts the point from retention for an hour
  *   vault   -> reader  pinned
- *   reader  -> vault   tested {guest, point, result, ...}   how a test of that point has ended in the reader's cluster
+ *   reader  -> vault   tested {guest, point, result, ...}   the result of a test of that point in the reader's cluster
  *   vault   -> reader  testNoted
  *   reader  -> vault   startWanted {guest, by, reason}      the guest runs here from now on: its source is superseded
  *   vault   -> reader  started {generation}
  *
- * A site that is to run a guest again, which ran at the vault, brings its own disks to the point that was made of it there:
+ * Failback. The source site updates its disks to the point that was taken of the guest at the vault:
  *
  *   site    -> vault   siteWanted {guest}
- *   vault   -> site    site {elsewhere}             with the point to return to, once the guest has ended there
+ *   vault   -> site    site {elsewhere}             with the failback point, once the guest has stopped there
  *   site    -> vault   differenceWanted {guest, point, disk, since, runs, from}
  *   vault   -> site    difference {isKnown} blocks* zeros* readEnd     the runs, and what has changed since
- *   site    -> vault   pointHashesWanted {guest, point, disk, firstGranule, count}     where nobody knows what has changed
+ *   site    -> vault   pointHashesWanted {guest, point, disk, firstGranule, count}     if the changes are unknown
  *   vault   -> site    hashes*
- *   site    -> vault   returned {guest, point}      its disks hold that point: the guest is its own again
+ *   site    -> vault   returned {guest, point}      its disks hold that point: it owns the guest again
  *   vault   -> site    site {elsewhere}
  *
- * A guest that was recovered in a cluster returns in the same way. The cluster's operator names the certificate and the uid with
- * which its couriers add points to the guest's own until then, and repeats its request to hear how far the return is:
+ * A guest that was recovered in a cluster fails back the same way. The cluster's operator names the certificate and the uid with
+ * which its couriers add points to the guest's own until then, and repeats its request to poll the progress:
  *
  *   operator -> vault  returnWanted {guest, generation, site, uid, ...}  or  returnCalledOff {guest, uid}
  *   vault -> operator  returnProgress {phase, ...}
@@ -66,7 +66,7 @@
  *    3 zeros    u8 disk, 3 zero bytes, u32 runCount, [u64 offset, u64 bytes] a run
  *    4 hashes   u8 disk, 3 zero bytes, u32 firstGranule, 16 bytes a granule: half of its SHA-256, zeros for zeros
  *
- * What stands later in the stream wins. Offsets and lengths are multiples of 512. What is not described here is an error.
+ * Later data overwrites earlier data. Offsets and lengths are multiples of 512. What is not described here is an error.
  */
 import { assert } from "../../../lib/assert.ts";
 import { Failure } from "../../../lib/failure.ts";
@@ -151,9 +151,9 @@ export const aMessageToVault = aVariant({
   hello: {
     guest: aRecoveredGuest,
     disks: someDisks,
-    /** Where the courier runs. What another node, or this one in another term, has sent of an unfinished point is dropped. */
+    /** The courier's node. An unfinished point from another node or term is discarded. */
     node: aName,
-    /** The term of the quorum's record: a vault listens to the courier with the highest term. */
+    /** The term of the quorum record. A vault accepts only the courier with the highest term. */
     term: aNumber,
     objectiveSeconds: aNumber,
     /** How often the source asks for a test of a point. */
@@ -172,19 +172,19 @@ export const aMessageToVault = aVariant({
   tested: { guest: aName, ...clusterTestFields },
   /** With `isPlanned` the source stops the guest cleanly, and sends its last point before this is answered. */
   startWanted: { guest: aName, by: aName, reason: aSentence, isPlanned: optional(aBoolean) },
-  /** Whether its source may run the guest; `takesBack`: it can bring its disks to a point. */
+  /** Queries whether the source site may run the guest. `takesBack`: that site can perform a failback. */
   siteWanted: {
     guest: aName,
     takesBack: aBoolean,
     /** What stopped the VM at its site. A vault without a record of it refuses with NotFound instead of releasing the VM. */
     superseded: optional(anObject({ generation: aNumber, at: aName })),
   },
-  /** `since`: ids or numbers of points; the runs have to come in any case. */
+  /** `since`: ids or numbers of points. `runs` are sent whether or not they have changed. */
   differenceWanted: {
     ...aPlace,
     since: aList(aName, SINCE_POINTS_MAX),
     runs: aList(aDiskRun, WANTED_RUNS_MAX),
-    /** What lies before this place of the disk has come already. */
+    /** The disk offset at which to resume. */
     from: aNumber,
   },
   pointHashesWanted: { ...aPlace, firstGranule: aNumber, count: aNumber },
@@ -193,13 +193,15 @@ export const aMessageToVault = aVariant({
   returnCalledOff: {
     guest: aName,
     uid: aName,
-    /** If the guest was started elsewhere during the return, the answer is Overtaken, and it stands still in the cluster. */
+    /**
+     * If the guest was started elsewhere during the failback, the response is Overtaken and it stays paused in the cluster.
+     */
     unlessOvertaken: optional(aBoolean),
   },
   pointEnd: {
     /** A random id by which both ends know the point. */
     id: aName,
-    /** The instant that it shows, by the source's clock; milliseconds since 1970. */
+    /** The time of the snapshot by the source's clock, in Unix milliseconds. */
     atMs: aNumber,
     epoch: aNumber,
     kind: aPointKind,
@@ -208,22 +210,24 @@ export const aMessageToVault = aVariant({
     /** Counts the frames of blocks and zeros since the previous point, or since hello. A point with wrong counts is refused. */
     frames: aNumber,
     bytes: aNumber,
-    /** The guest stands still since then, because it is to move to the vault's site: the time of that {@link Whereabouts}. */
+    /**
+     * Set on the final point of a planned move, after which the guest stays paused: the time of that {@link Whereabouts}.
+     */
     lastOf: optional(aName),
   },
 });
 
 export type VaultRefusalCode = ParsedBy<typeof aRefusalCode>;
 const aRefusalCode = aWord(
-  /** The vault has no room, and what it keeps is locked. */
+  /** The vault is out of space, and its points are locked. */
   "StorageFull",
   /** A courier with a higher term is connected. */
   "StaleTerm",
-  /** There is no such guest, point or disk, or it is none of the reader's. */
+  /** The guest, point or disk does not exist, or the reader may not access it. */
   "NotFound",
-  /** Counts do not fit: something was lost on the way. All since the last point has to come again. */
+  /** The counts do not match, so data was lost. Everything since the last point must be resent. */
   "NotWhole",
-  /** The vault's configuration does not let this site send, or not so much. */
+  /** The site is not configured, or has exceeded its quota. */
   "NotAllowed",
   "BadRequest",
   "StorageFailed",
@@ -232,9 +236,9 @@ const aRefusalCode = aWord(
 export type FromVault = ParsedBy<typeof aMessageFromVault>;
 export const aMessageFromVault = aVariant({
   welcome: {
-    /** The youngest first. */
+    /** Newest first. */
     points: somePoints,
-    /** The id of the youngest point; null where there is none. */
+    /** The id of the newest point; null where there is none. */
     newestPoint: orNull(aName),
     generation: aNumber,
     freeBytes: aNumber,
@@ -247,11 +251,11 @@ export const aMessageFromVault = aVariant({
   testNoted: {},
   returnProgress: returnProgressFields,
   started: { generation: aNumber },
-  /** Null: the site that asks may run the guest. */
+  /** Null: the requesting site may run the guest. */
   site: { elsewhere: orNull(anOtherSite) },
   /** False: the vault has none of the points any more, and sends nothing but the runs. */
   difference: { isKnown: aBoolean },
-  /** The guest runs elsewhere by now: the source stands still, and deletes nothing. */
+  /** The guest now runs elsewhere: the source pauses it and deletes nothing. */
   superseded: supersessionFields,
   refused: { code: aRefusalCode, message: aSentence },
   pointKept: { id: aName, points: somePoints, freeBytes: aNumber, outlook: optional(anOutlook), nowMs: aNumber },
@@ -271,13 +275,13 @@ export type VaultFrame =
   | { readonly tag: "hashes"; readonly disk: number; readonly firstGranule: number; readonly hashes: Uint8Array };
 
 export type VaultWireFailureDetail = { readonly code: "BadVaultFrame"; readonly problem: string };
-/** Bytes that are no frame. (A message whose JSON is wrong is a MessageFailure.) */
+/** An invalid frame. A message with invalid JSON is a MessageFailure. */
 export class VaultWireFailure extends Failure<VaultWireFailureDetail> {}
 
-/** Arrays to be sent one after another. Data of the caller is in them uncopied: it must not change until it was sent. */
+/** Buffers to send in order. They refer to the caller's data, which must not change until it is sent. */
 export type VaultFrameParts = readonly Uint8Array[];
 
-/** What pointEnd counts as bytes of a frame. */
+/** The size of a frame as counted by pointEnd. */
 export const vaultBytesOf = (parts: VaultFrameParts): number =>
   parts.reduce((sum, part) => sum + part.byteLength, -VAULT_HEADER_BYTES);
 
@@ -296,7 +300,7 @@ export function encodeBlocks(
   const head = encodeHead("blocks", 12 + 12 * runs.length, data.byteLength);
   const view = new DataView(head.buffer, VAULT_HEADER_BYTES);
   const totalBytes = runs.reduce((sum, { bytes }) => sum + bytes, 0);
-  assert(totalBytes === (rawBytes ?? data.byteLength), "the data is that of the runs");
+  assert(totalBytes === (rawBytes ?? data.byteLength), "the data matches the runs");
   assert(totalBytes > 0 && totalBytes <= BLOCK_BYTES_MAX, `${totalBytes} bytes of blocks`);
   view.setUint8(0, checkedDisk(disk));
   view.setUint8(1, rawBytes === undefined ? 0 : 1);
@@ -322,7 +326,7 @@ export function encodeHashes(disk: number, firstGranule: number, hashes: Uint8Ar
   return [head, hashes];
 }
 
-/** An array with the header written and room for `ownBytes` of the payload; `dataBytes` follow it. */
+/** An array with the header written and space for `ownBytes` of the payload; `dataBytes` follow it. */
 function encodeHead(tag: VaultFrameTag, ownBytes: number, dataBytes: number): Uint8Array<ArrayBuffer> {
   const length = ownBytes + dataBytes;
   assert(length > 0 && length <= VAULT_PAYLOAD_BYTES_MAX[tag], `a ${tag} frame of ${length} bytes`);
