@@ -4,7 +4,7 @@ import { packRuns } from "./block-packing.ts";
 
 const SECTOR = 512;
 
-test("zeros in whole blocks are told apart, neighbours are joined, and each disk has its own frames", () => {
+test("zero blocks are detected, adjacent runs are merged, and each disk has its own frames", () => {
   const data = Buffer.concat([Buffer.alloc(4096, 1), Buffer.alloc(8192), Buffer.alloc(4096, 2)]);
   const packed = packRuns(
     [
@@ -39,7 +39,7 @@ test("zeros in whole blocks are told apart, neighbours are joined, and each disk
   ]);
 });
 
-test("whatever is packed makes the same disk", () => {
+test("packing preserves the disk's content", () => {
   const sectors = fc.array(fc.constantFrom(undefined, 0, 0, 0, 0, 1, 2), { maxLength: 80 });
   fc.assert(
     fc.property(sectors, fc.nat(8), (content, pieceSectors) => {

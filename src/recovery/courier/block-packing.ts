@@ -1,10 +1,10 @@
-/** Makes blocks and zeros for the wire out of what was read from a log or a disk: sorted, joined, and zeros told apart. */
+/** Packs data from a log or a disk into wire frames: sorts it, merges adjacent runs and detects zeros. */
 import { type DiskRun } from "../core/wire/vault-wire.ts";
 
 export type DiskBlocks = { readonly disk: number; readonly offset: number; readonly data: Buffer };
 export type DiskZeros = { readonly disk: number } & DiskRun;
 
-/** What one frame is made of; `parts` are the runs' bytes one after another, none for zeros. */
+/** The content of one frame. `parts` are the runs' bytes in order; empty for zeros. */
 export type PackedRuns = {
   readonly disk: number;
   readonly runs: readonly DiskRun[];

@@ -13,7 +13,7 @@ test.each([
   expect(decideRetryMs("VaultUnreachable", before, fraction)).toBe(ms);
 });
 
-test("a bug is no failure of a session: the process dies of it", () => {
+test("a bug is rethrown instead of becoming a session failure", () => {
   const failure = new CourierFailure({ code: "VaultFull" }, "full");
   expect(parseCourierFailure(failure)).toBe(failure);
   expect(() => parseCourierFailure(new TypeError("x is undefined"))).toThrow(TypeError);

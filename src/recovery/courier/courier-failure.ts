@@ -1,4 +1,4 @@
-/** Why a courier cannot go on for now: what people are told, and how long it waits before it tries again. */
+/** Courier errors: their user-facing messages and retry delays. */
 import { Failure } from "../../lib/failure.ts";
 import { NetFailure } from "../../platform/net/net-failure.ts";
 import { VaultReadFailure } from "../client/vault-reader.ts";
@@ -6,21 +6,21 @@ import { type Supersession, type RecoveryTroubleReason } from "../../replication
 import { RECOVERY_CREDENTIALS_DIRECTORY } from "../../api/recovery-credentials.ts";
 
 export type CourierFailureDetail =
-  /** The guest's engine is not there, or lets somebody else send the points. */
+  /** The guest's engine is not running, or this side is no longer the sender. */
   | { readonly code: "SourceGone" }
   | { readonly code: Exclude<RecoveryTroubleReason, "LinkTooSlow" | "Superseded"> }
   | ({ readonly code: "Superseded" } & Supersession);
 
 export class CourierFailure extends Failure<CourierFailureDetail> {}
 
-/** What went wrong in a session. Bugs pass through: the process dies of them, and its agent starts another one. */
+/** Classifies a session's error. Bugs are rethrown, so that the process crashes and the agent restarts it. */
 export function parseCourierFailure(error: unknown): CourierFailure {
   if (error instanceof CourierFailure) {
     return error;
   }
   if (error instanceof NetFailure) {
     const message = isUndelivered(error)
-      ? "the credentials of the DRPolicy are on their way to the node, which takes up to two minutes"
+      ? "the credentials of the DRPolicy are being delivered to the node, which takes up to two minutes"
       : error.message;
     return new CourierFailure({ code: "VaultUnreachable" }, message, { cause: error });
   }

@@ -28,7 +28,7 @@ test("[courier-clock-back] a clock that is set back neither makes points younger
   expect(status.viewCut(60, after(30, -3600))).toMatchObject({ ageMs: 20_000, sinceCutMs: 20_000 });
 });
 
-test("a test of which the vault knows neither success nor failure is not reported as one that failed", () => {
+test("an inconclusive test is not reported as failed", () => {
   const failed = { at: pointAt(5).at, passed: false, message: "No bootable device" };
   const unknown = { ...failed, isUnknown: true, message: "nothing was seen" };
   const status = new CourierStatus();
@@ -39,7 +39,7 @@ test("a test of which the vault knows neither success nor failure is not reporte
   expect([report.lastTest, report.fullInDays]).toEqual([undefined, 2]);
 });
 
-test("[vault-link-slow] what is on its way belongs to the backlog, and a line that is too slow for it is named with what it needs", () => {
+test("[vault-link-slow] in-flight data counts as backlog, and a slow link is reported with the required bandwidth", () => {
   const status = new CourierStatus();
   status.whenCut(0, after(0));
   status.whenKept("p1", after(1));
@@ -52,7 +52,7 @@ test("[vault-link-slow] what is on its way belongs to the backlog, and a line th
   expect(report.trouble).toEqual({ reason: "LinkTooSlow", message: expect.stringContaining("0.3 MiB/s") });
 });
 
-test("a session that failed says why, unless it was the engine's end, and its part counts as sent until a point is kept", () => {
+test("a failed session reports why, unless the engine exited, and its data counts as sent until a point is committed", () => {
   const status = new CourierStatus();
   status.whenCut(MIB, after(0));
   status.whenKept("p1", after(1));

@@ -1,4 +1,6 @@
-/** What a courier knows of the points, the vault and the line, from one session to the next; the agent's report is made of it. */
+/**
+ * Courier state that outlives a session: points, vault status and link timing. It is the source of the report to the agent.
+ */
 import {
   type CourierReport,
   type PointSummary,
@@ -27,7 +29,7 @@ type Piece = Omit<PieceOnLine, "onLineForMs"> & { readonly cutAtMs: number; read
 
 type VaultNews = Pick<Extract<FromVault, { tag: "welcome" }>, "points" | "outlook" | "nowMs">;
 
-const TOO_SOON = "the point was cut before that could be done";
+const TOO_SOON = "the point was taken before that could be done";
 const NOTHING: Backlog = { loggedBytes: 0, markedBytes: 0 };
 
 const isVerdict = (test: PointSummary["test"]): boolean => test !== undefined && test.isUnknown !== true;
@@ -36,13 +38,13 @@ export class CourierStatus {
   state: CourierReport["state"] = "connecting";
   /** The id of the newest point at the vault, as far as this courier knows. */
   newestPoint: string | null = null;
-  /** Whether the vault may have more than its newest point: a part of a point that never became whole. */
+  /** Whether the vault may hold data of an unfinished point. */
   mayHaveParts = true;
   /** The time of the move to the vault's site that is under way; undefined while there is none. */
   move: string | undefined;
   /** The move whose last point the vault has. */
   lastKeptOf: string | undefined;
-  /** The size of the next piece, as the engine reported it. */
+  /** The size of the next segment, as the engine reported it. */
   backlog: Backlog = NOTHING;
   comparison: CourierReport["comparison"];
   #points: readonly PointSummary[] = [];
@@ -66,7 +68,7 @@ export class CourierStatus {
   #failure: CourierFailure | undefined;
 
   whenHeard({ points, outlook = {}, nowMs }: VaultNews, now: Now): void {
-    // A site's status has only "passed" and "failed". A test that could tell neither must not look like a failure there.
+    // A site's status has only "passed" and "failed". An inconclusive test must not look like a failure there.
     this.#points = points.map(({ test, ...point }) => (isVerdict(test) ? { ...point, test } : point));
     const { lastTest, ...others } = outlook;
     this.#outlook = isVerdict(lastTest) ? outlook : others;
@@ -145,7 +147,7 @@ export class CourierStatus {
     }
   }
 
-  /** Ends the session. The piece in flight will be sent again, and its timing is discarded. */
+  /** Ends the session. The segment in flight will be sent again, and its timing is discarded. */
   whenFailed(failure: CourierFailure): void {
     this.#failure = failure;
     this.mayHaveParts ||= this.isSending;
@@ -157,7 +159,7 @@ export class CourierStatus {
     this.state = failure.detail.code === "Superseded" ? "standsStill" : "connecting";
   }
 
-  /** Whether a piece is on its way. */
+  /** Whether a segment is in flight. */
   get isSending(): boolean {
     return this.#copyBytes !== undefined || (this.#piece !== undefined && this.#piece.endedAtMs === undefined);
   }
@@ -234,8 +236,8 @@ export class CourierStatus {
       return {};
     }
     const says =
-      `the guest writes more than the line to the vault carries: ${needed} MiB/s would do; ` +
-      "points are made as fast as it can; give the line or the policy's bandwidth more, or raise the objective";
+      `the VM writes faster than the WAN link can replicate: ${needed} MiB/s is needed; ` +
+      "points are sent as fast as possible; increase the link's or the policy's bandwidth, or raise the RPO";
     return { trouble: { reason: "LinkTooSlow", message: says } };
   }
 }

@@ -4,7 +4,7 @@ import { CutAhead } from "./cut-ahead.ts";
 
 const together: CutWish = { togetherWithinMs: 5_000 };
 
-test("a group's cut is made while the last point is on its way, once, and is the next point's", async () => {
+test("a group is cut once while the last point is in flight, and that cut becomes the next point", async () => {
   const asked: ((piece: SourcePiece) => void)[] = [];
   const ahead = new CutAhead({ cut: () => new Promise<SourcePiece>((resolve) => asked.push(resolve)) });
   ahead.cut();

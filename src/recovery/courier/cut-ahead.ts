@@ -1,6 +1,6 @@
 /**
- * The next cut, which may be made before the last point is at the vault: guests of a group are cut at one instant, however long each
- * of their points is on its way.
+ * Early snapshot (cut), taken before the previous point has reached the vault. The guests of a group are cut at one
+ * instant, however long their transfers take.
  */
 import { type CutWish, type SourcePiece } from "../../replication/core/journal/source-port.ts";
 import { type SourceLink } from "./source-link.ts";
@@ -10,9 +10,9 @@ type CutUnderWay = { readonly wish: CutWish; readonly piece: Promise<SourcePiece
 export class CutAhead {
   readonly #source: Pick<SourceLink, "cut">;
   #next: CutUnderWay | undefined;
-  /** The engine has been asked for a cut, and has not answered yet. */
+  /** Whether a cut request to the engine is pending. */
   #isAsked = false;
-  /** Returns the wish for a cut that is made now, or undefined while no cut can become a point. */
+  /** Returns the request for an immediate cut, or undefined while no cut can become a point. */
   planWish: () => CutWish | undefined = () => undefined;
 
   constructor(source: Pick<SourceLink, "cut">) {

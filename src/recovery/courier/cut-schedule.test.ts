@@ -31,7 +31,7 @@ test.each<{ when: string; view: Partial<CutView>; waitMs: number }>([
   expect(decideCutWaitMs({ ...calm, ...view })).toBe(waitMs);
 });
 
-test("a steady guest's points are never older than the objective", () => {
+test("a steady guest's points are never older than the RPO", () => {
   const objectiveMs = 15_000;
   let [pace, ageMs, worstMs] = [calm.pace, Infinity, 0];
   for (let point = 0; point < 50; point += 1) {

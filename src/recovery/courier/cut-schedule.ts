@@ -1,14 +1,14 @@
 /**
- * When a courier cuts the next recovery point.
+ * Schedules the snapshots (cuts) for recovery points.
  *
- * A point shows the instant of its cut and counts once the vault has it, so just before the next one counts it is as old as the time
- * between both cuts and the time that the next one was on its way. Their sum is what has to fit the objective. A line that cannot
- * carry it gets one point right after the other.
+ * A point reflects the time of its cut, but counts only once the vault has it. Its maximum age is therefore the
+ * interval between two cuts plus the next point's transfer time, and that sum must fit the RPO. On a slower link points
+ * are sent back to back.
  */
 export type Backlog = {
-  /** What the guest has written since the last cut. */
+  /** Bytes logged since the last cut. */
   readonly loggedBytes: number;
-  /** What has to be copied from its disks, because no log has it. */
+  /** Bytes that are in no log and must be copied from the disks. */
   readonly markedBytes: number;
   readonly isLogFilling?: boolean | undefined;
 };
@@ -26,13 +26,13 @@ export type CutView = {
   readonly objectiveMs: number;
   /** The time since the last cut; Infinity before the first one. */
   readonly sinceCutMs: number;
-  /** The time since the instant that the newest whole point shows; Infinity while there is none. */
+  /** The age of the newest complete point; Infinity while there is none. */
   readonly ageMs: number;
   readonly backlog: Backlog;
   readonly pace: Pace;
 };
 
-/** The share of the objective to aim at. The rest is a margin for a slower vault or line. */
+/** The fraction of the RPO to aim for. The rest is a margin for a slower vault or link. */
 const AIM = 0.8;
 /** The shortest time between cuts. A point costs the vault a layer of its store however little is in it. */
 const INTERVAL_MS_MIN = 1_000;
@@ -56,27 +56,26 @@ export function learnPace(pace: Pace, point: Pace): Pace {
   return { tookMs: smooth(pace.tookMs, point.tookMs), bytes: smooth(pace.bytes, point.bytes) };
 }
 
-/** The log of a piece that is being sent, or was sent last. Copied granules say nothing about the rate of writes. */
+/** The log of a segment that is being sent, or was sent last. Copied granules say nothing about the rate of writes. */
 export type PieceOnLine = {
   /** The time between the previous cut and this one. */
   readonly writtenForMs: number;
-  /** The time since the piece was cut. */
+  /** The time since the segment was cut. */
   readonly onLineForMs: number;
   /** The uncompressed size of the log. */
   readonly bytes: number;
   readonly doneBytes: number;
-  /** How many bytes were sent over the line for `doneBytes`. */
+  /** How many bytes were sent over the link for `doneBytes`. */
   readonly sentBytes: number;
 };
 
-/** A line that only matches the guest's rate of writes would never catch up. */
+/** A link that only matches the guest's rate of writes would never catch up. */
 const CATCH_UP = 1.25;
 const MIB = 1024 * 1024;
 
 /**
- * The MiB a second that the line would have to carry for the objective to be met: what the guest writes, thinned out and compressed,
- * and a quarter more. Undefined while the objective is met, while points only catch up with what was written before, and while nobody
- * can tell.
+ * The bandwidth required to meet the RPO: the guest's write rate after coalescing and compression, plus a quarter.
+ * Undefined while the RPO is met, while points are only catching up on earlier writes, or without enough data.
  */
 export function findNeededMiBPerSecond(piece: PieceOnLine, objectiveMs: number): number | undefined {
   const { writtenForMs, onLineForMs, bytes, doneBytes, sentBytes } = piece;

@@ -1,12 +1,11 @@
 /**
- * Brings the disks of this side to a recovery point: the guest has run at its vault, ended there, and is to go on here. Nothing else
+ * Disk failback: restores this side's disks to a recovery point taken while the guest ran at the vault. Nothing else
  * uses the disks meanwhile.
  *
- * An engine has noted what was written here since a point that the vault knows, and the vault knows what has changed since: that is
- * what comes over the line. After a loss of power nobody knows what was written here. Then both sides' hashes are compared first.
+ * The engine tracked local writes since a point that the vault has, and the vault knows its own changes since then.
+ * Only those blocks are transferred. After a power loss the local changes are unknown, so hashes are compared first.
  *
- * A transfer that breaks off is resumed where it was. A partial one does no harm: the guest does not run here before
- * everything has arrived.
+ * An interrupted transfer resumes where it stopped. The guest does not run here until it is complete.
  */
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -53,7 +52,7 @@ const MONITOR_TIMEOUT_MS = 10_000;
 const decompress = promisify(zstdDecompress);
 
 type KeptDisk = KeptGuest["disks"][number];
-/** What an engine has noted as written here since the given points of the vault. */
+/** The blocks that an engine tracked as written here since the given vault points. */
 type Lack = { readonly points: readonly string[]; readonly runsOf: (disk: string) => Promise<readonly DiskRun[]> };
 
 export class DiskReturn {
@@ -62,7 +61,7 @@ export class DiskReturn {
   /** How many bytes of each disk are done, by the disk's id. */
   readonly #doneBytes = new Map<string, number>();
   #point: ReturnOrder["point"] | undefined;
-  /** What was noted before the first write of this point. */
+  /** Read before the first write of this point. */
   #lack: Promise<Lack | undefined> | undefined;
 
   constructor(options: DiskReturnOptions) {
@@ -71,9 +70,9 @@ export class DiskReturn {
   }
 
   /**
-   * Brings the disks to `point`. Resolves with null if the vault has given the guest back; otherwise the guest still
-   * runs there, and another point follows. Rejects with a NetFailure, a VaultReadFailure or a {@link CourierFailure}.
-   * Calling it again resumes the work.
+   * Restores the disks to `point`. Resolves with null if the vault has released the guest; otherwise it still runs
+   * there, and another point follows. Rejects with a NetFailure, a VaultReadFailure or a {@link CourierFailure}.
+   * Calling it again resumes.
    */
   async run(point: ReturnOrder["point"]): Promise<Whereabouts | null> {
     if (point.id !== this.#point?.id) {
@@ -86,14 +85,14 @@ export class DiskReturn {
     try {
       const kept = (await vault.listGuests(guest.name)).find((each) => each.guest.uid === guest.uid);
       if (kept === undefined) {
-        throw new CourierFailure({ code: "Refused" }, "the vault does not give the guest back any more");
+        throw new CourierFailure({ code: "Refused" }, "the vault no longer offers the VM for failback");
       }
-      // A guest that runs on in a cluster may have other disks in its newest point.
+      // A guest that keeps running in a cluster may have other disks in its newest point.
       const all = viewAtPoint(kept, point.number).disks;
       const { afresh = [] } = this.#options.returning;
       const disks = all.filter(({ id }) => !afresh.includes(id));
       const lack = await (this.#lack ??= this.#readLack(disks));
-      // The notes do not cover what is written now. If this is broken off, a return to another point has to compare hashes.
+      // These writes are not tracked. If they are interrupted, a failback to another point has to compare hashes.
       await rm(join(this.#runDirectory, LACK_HEAD_FILE), { force: true });
       await this.#mark(RETURN_MARK.part);
       await this.#assertNotRun();
@@ -117,17 +116,17 @@ export class DiskReturn {
     }
   }
 
-  /** The vault must not let go of the guest if that has written to the disks here meanwhile. */
+  /** The vault must not release a guest that has written to the local disks meanwhile. */
   async #assertNotRun(): Promise<void> {
     const { qmpPath } = this.#options.returning;
     const state = qmpPath === undefined ? "prelaunch" : await readRunState(qmpPath, MONITOR_TIMEOUT_MS);
     if (state === undefined) {
-      throw new CourierFailure({ code: "DiskReadFailed" }, "the guest's QEMU does not answer: delete its pod");
+      throw new CourierFailure({ code: "DiskReadFailed" }, "the VM's QEMU does not respond: delete its pod");
     }
     if (state !== "prelaunch") {
       this.#doneBytes.clear();
       this.#lack = undefined;
-      throw new CourierFailure({ code: "DiskReadFailed" }, "somebody has let the guest run: its pod is made anew");
+      throw new CourierFailure({ code: "DiskReadFailed" }, "the VM was resumed too early: recreating its pod");
     }
   }
 
@@ -162,7 +161,7 @@ export class DiskReturn {
     }
   }
 
-  /** The hashes of the next window are asked for over a connection of their own while this one is compared. */
+  /** Prefetches the next window's hashes over a second connection while the current one is compared. */
   async #compare(vault: VaultReader, writer: PointWriter, work: DiskWork & { readonly from: number }): Promise<void> {
     const { place, disk, from } = work;
     const path = this.#pathOf(disk);
@@ -175,7 +174,7 @@ export class DiskReturn {
       const windows = [...splitRun({ first, count }, WINDOW_GRANULES)];
       let next = windows[0] && ask(windows[0]);
       for (const [index, window] of windows.entries()) {
-        const theirs = await present(next, "each window is asked for");
+        const theirs = await present(next, "each window is requested");
         const following = windows[index + 1];
         next = following && ask(following);
         next?.catch(() => undefined); // It is awaited in its turn, unless this one fails.
@@ -204,7 +203,7 @@ export class DiskReturn {
   #pathOf({ id }: KeptDisk): string {
     const path = this.#options.returning.disks.find((each) => each.id === id)?.path;
     if (path === undefined) {
-      const says = `the guest has no disk ${id} here any more, and had one at the vault: assign it, or export the disks there`;
+      const says = `the VM has no disk ${id} here any more, and had one at the vault: assign it, or export the disks there`;
       throw new CourierFailure({ code: "DiskReadFailed" }, says);
     }
     return path;
@@ -216,7 +215,7 @@ export class DiskReturn {
       const why = cause instanceof Error ? cause.message : String(cause);
       throw new CourierFailure(
         { code: "DiskReadFailed" },
-        `disk ${disk.id} cannot be written: ${why}; mend its volume`,
+        `disk ${disk.id} cannot be written: ${why}; repair its volume`,
       );
     });
     // KubeVirt enlarges the file of a volume whenever it makes a pod for it, so a longer one is usual.
@@ -248,14 +247,14 @@ export class DiskReturn {
         },
       };
     } catch {
-      // The notes are gone after a restart of the host, or if the disks were written while no engine kept track.
+      // The tracking files are gone after a host restart, or if the disks were written without an engine.
       return undefined;
     }
   }
 
   /**
-   * Writes empty marks, so that the next engine knows that the vault lacks nothing. Where a disk is longer than the point's, or the
-   * engine has further disks, the notes do not fit and hashes are compared.
+   * Writes an empty bitmap, so that the next engine starts without a backlog. If a disk is larger than in the point, or
+   * the engine has more disks, the bitmap does not match and hashes are compared.
    */
   async #noteLack(disks: readonly KeptDisk[], point: string): Promise<void> {
     const { disks: own } = this.#options.returning;
@@ -306,7 +305,7 @@ async function listMarked(marked: AsyncIterable<MarkedRun>, diskBytes: number): 
   return runs;
 }
 
-/** Writes what the vault sends, and knows from where to go on after a break. */
+/** Writes the vault's frames and tracks the offset at which to resume. */
 class PointWriter {
   readonly #disk: OpenedDisk;
   readonly #diskBytes: number;
@@ -327,10 +326,10 @@ class PointWriter {
       last === undefined ||
       frame.runs.some((run) => run.offset + run.bytes > this.#diskBytes)
     ) {
-      throw new CourierFailure({ code: "Refused" }, "the vault sent blocks that are not of the disk");
+      throw new CourierFailure({ code: "Refused" }, "the vault sent blocks outside the disk");
     }
     if (first.offset >= this.#endBytes) {
-      this.#onDone(first.offset); // All that lies before it has come.
+      this.#onDone(first.offset); // Everything before it has arrived.
     }
     await (frame.tag === "zeros" ? this.#zero(frame.runs) : this.#write(frame));
     this.#endBytes = Math.max(this.#endBytes, last.offset + last.bytes);

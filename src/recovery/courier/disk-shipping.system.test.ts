@@ -60,7 +60,7 @@ test("a hole is sent as zeros and not read, however large it is", async () => {
   expect(zeros.reduce((sum, run) => sum + run.bytes, 0)).toBe(bytes - 8192);
 });
 
-test("what the vault has already is not sent: of an empty one's nothing but data, of a full one's also zeros", async () => {
+test("only differences are sent: data to an empty vault, and also zeros to one that has data", async () => {
   const asked: MarkedRun[] = [];
   const answer = (byte: number) => async (run: MarkedRun) => {
     asked.push(run);

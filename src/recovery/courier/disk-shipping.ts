@@ -1,8 +1,7 @@
 /**
- * Copies granules of a disk to the vault while the guest writes to it: whatever changes meanwhile is in the next log.
+ * Copies granules of a disk to the vault while the guest runs. Concurrent writes are in the next log.
  *
- * Holes are zeros and are not read. Where the vault may have some of it already, its hashes are asked for first, ahead of the
- * reading, and only what differs is sent.
+ * Holes are not read. If the vault may already have some of the data, its hashes are prefetched and only differences are sent.
  */
 import { createHash } from "node:crypto";
 import { type FileHandle } from "node:fs/promises";
@@ -18,7 +17,7 @@ export type DiskShipping = {
   /** Its number among the guest's disks. */
   readonly disk: number;
   readonly source: LoggedDisk;
-  /** What has to be copied, in the order of the disk. */
+  /** The runs to copy, in ascending order. */
   readonly runs: AsyncIterable<MarkedRun> | Iterable<MarkedRun>;
   readonly stream: PointStream;
   /** Asks for the vault's hashes of a run; undefined if the vault cannot have the data yet. */
@@ -36,7 +35,7 @@ type Stretch = { readonly offset: number; readonly bytes: number; readonly data:
 const ASKED_GRANULES = 4096;
 /**
  * Limits the granules whose hashes are requested ahead, because long runs would keep the vault from taking blocks.
- * Short runs are requested many at a time, or each would wait for the line.
+ * Short runs are requested many at a time, or each would cost a round trip.
  */
 const AHEAD_GRANULES = 2 * ASKED_GRANULES;
 const AHEAD_RUNS = 64;
@@ -113,7 +112,7 @@ export async function findDiffering(
 /** A run with the vault's hashes of it; `hashes` is undefined if they were not requested. */
 type RunWithHashes = { readonly run: MarkedRun; readonly hashes: Uint8Array | undefined };
 
-/** Requests hashes some runs ahead, to hide the line's round trip. */
+/** Requests hashes some runs ahead, to hide the link's round trip. */
 async function* askAhead({ runs, askHashes }: Pick<DiskShipping, "runs" | "askHashes">): AsyncGenerator<RunWithHashes> {
   const asked: Promise<RunWithHashes>[] = [];
   let askedGranules = 0;
@@ -136,7 +135,7 @@ async function* askAhead({ runs, askHashes }: Pick<DiskShipping, "runs" | "askHa
   }
 }
 
-/** The run as far as the disk reaches, in stretches that are either data, a MiB at most, or holes. */
+/** Reads a run, clipped to the disk's size, as holes and data extents of at most 1 MiB. */
 export async function* readStretches(
   file: FileHandle,
   { id, path, bytes }: LoggedDisk,
@@ -174,7 +173,7 @@ async function readWhole(file: FileHandle, offset: number, length: number): Prom
   return data;
 }
 
-/** Yields the granules of a stretch that differ from the vault's hashes. Neighbouring granules are joined. */
+/** Yields the granules of an extent that differ from the vault's hashes. Neighbouring granules are joined. */
 export function listDiffering(stretch: Stretch, theirs: Uint8Array): Iterable<Stretch> {
   const isSameHole = stretch.data === null && areZeroHashes(theirs, Math.ceil(stretch.bytes / MARKED_BYTES));
   return isSameHole ? [] : compareGranules(stretch, theirs);
@@ -227,7 +226,7 @@ async function addStretch(
 
 function readFailure(id: string, path: string, cause: unknown): CourierFailure {
   const why = cause instanceof Error ? cause.message : String(cause);
-  const says = `disk ${id} (${path}) cannot be read: ${why}; mend the volume, or move the guest off it`;
+  const says = `disk ${id} (${path}) cannot be read: ${why}; repair the volume, or move the VM off it`;
   return new CourierFailure({ code: "DiskReadFailed" }, says, { cause });
 }
 

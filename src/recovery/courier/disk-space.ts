@@ -1,4 +1,4 @@
-/** All disks of a guest end to end, so that one number names a place on any of them. */
+/** A linear address space over all disks of a guest. */
 import { assert, present } from "../../lib/assert.ts";
 
 export type DiskPlace = { readonly disk: number; readonly offset: number };
@@ -15,7 +15,7 @@ export class DiskSpace {
   /** Fails an assertion if the range does not lie within the disk. */
   addressOf(disk: number, offset: number, bytes: number): number {
     const start = present(this.#starts[disk], `a write to disk ${disk}, which the engine did not name`);
-    assert(offset + bytes <= (this.#bytes[disk] ?? 0), `a write of ${bytes} bytes at ${offset}, behind the disk's end`);
+    assert(offset + bytes <= (this.#bytes[disk] ?? 0), `a write of ${bytes} bytes at ${offset}, beyond the disk's end`);
     return start + offset;
   }
 

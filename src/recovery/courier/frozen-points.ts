@@ -1,6 +1,6 @@
 /**
- * Decides when a point is to show frozen file systems. Pure. One such point an hour is enough for users who want files
- * as a backup tool has them, and the guest cannot write while it is frozen.
+ * Schedules application-consistent points. Pure. One per hour is enough for backups, and the guest cannot write while
+ * its file systems are frozen.
  */
 import { type PointKind, type PointSummary } from "../../replication/core/journal/recovery-order.ts";
 import { elapsedSince } from "../../lib/elapsed.ts";
@@ -22,7 +22,7 @@ const RETRY_MS = 600_000;
 /** Limits the wait for a freeze, so that it does not make the point late. */
 const PATIENCE_MS_MAX = 10_000;
 const PATIENCE_SHARE = 1 / 3;
-/** A long objective allows more, up to the time that the guest agent gives VSS on Windows. */
+/** A long RPO allows more, up to the time that the guest agent gives VSS on Windows. */
 const VSS_TIMEOUT_MS = 60_000;
 const VSS_SHARE = 1 / 6;
 

@@ -1,4 +1,4 @@
-/** The real courier between a guest that never stops writing and a vault: every point is what the disks held at its instant. */
+/** The real courier with a guest that writes continuously: every point must match the disks at its instant. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -55,7 +55,7 @@ afterEach(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-/** Waits until the vault has so many more points, and compares every one that it has. */
+/** Waits for `count` more points, and verifies all points at the vault. */
 async function expectPoints(count: number): Promise<void> {
   const before = vault.points.length;
   for (let more = 1; more <= count; more += 1) {
@@ -67,7 +67,7 @@ async function expectPoints(count: number): Promise<void> {
   }
 }
 
-/** Where they differ first; a disk at the vault may be longer by a part of a sector. */
+/** Finds the first differing offset. A disk at the vault may be padded to a full sector. */
 function findDifference(kept: Buffer, held: Buffer | undefined): number | undefined {
   if (held !== undefined && kept.subarray(0, held.length).equals(held)) {
     return undefined;
@@ -75,7 +75,7 @@ function findDifference(kept: Buffer, held: Buffer | undefined): number | undefi
   return held?.findIndex((byte, index) => byte !== kept[index]) ?? -1;
 }
 
-test("points follow one another within the objective, and only what the guest writes crosses the line", async () => {
+test("points meet the RPO, and only the guest's writes cross the link", async () => {
   source.write(0, 6 * MIB, Buffer.alloc(MIB, "there before the first point "));
   source.startWriting();
   const courier = startCourier();
@@ -94,7 +94,7 @@ test("points follow one another within the objective, and only what the guest wr
   expect(vault.receivedBytes).toBe(receivedBytes);
 });
 
-test("[vault-link-breaks] a line that breaks in the midst of points costs none of those that are there, and makes none that is not whole", async () => {
+test("[vault-link-breaks] a link failure during a transfer loses no existing point and leaves no incomplete one", async () => {
   source.startWriting();
   startCourier();
   for (const frames of [0, 1, 2]) {
@@ -107,7 +107,7 @@ test("[vault-link-breaks] a line that breaks in the midst of points costs none o
   await expectPoints(3);
 });
 
-test("[courier-killed] a courier that is killed is followed by one that goes on", async () => {
+test("[courier-killed] a killed courier's replacement resumes", async () => {
   source.startWriting();
   for (let round = 0; round < 3; round += 1) {
     const courier = startCourier();
@@ -118,7 +118,7 @@ test("[courier-killed] a courier that is killed is followed by one that goes on"
   await expectPoints(2);
 });
 
-test("[journal-full-copy] a log that was full: what it lacks is copied from the disks", async () => {
+test("[journal-full-copy] writes missing from a full log are copied from the disks", async () => {
   source.startWriting();
   startCourier();
   for (let round = 0; round < 3; round += 1) {
@@ -146,12 +146,12 @@ test("[vault-hash-resync] a vault that forgot points, and an engine that knows n
   expect(vault.receivedBytes).toBe(receivedBytes);
 });
 
-test("[courier-vault-full] a full vault is trouble for as long as it is full, and says so", async () => {
+test("[courier-vault-full] a full vault is reported for as long as it is full", async () => {
   source.startWriting();
   const courier = startCourier();
   await expectPoints(1);
   vault.refusal = { code: "StorageFull", message: "everything here is locked until Friday" };
-  // On a busy machine the trouble before and after may be LinkTooSlow.
+  // On a busy machine the problem before and after may be LinkTooSlow.
   const findFull = (): string | undefined =>
     courier.report?.trouble?.reason === "VaultFull" ? courier.report.trouble.message : undefined;
   expect(await until("the trouble shows", findFull)).toContain("locked until Friday");
@@ -160,7 +160,7 @@ test("[courier-vault-full] a full vault is trouble for as long as it is full, an
   expect(findFull()).toBeUndefined();
 });
 
-test("[vault-outage] a vault that is away is trouble; once it is there, one point has all that was written meanwhile", async () => {
+test("[vault-outage] an unreachable vault is reported, and one point catches up when it is back", async () => {
   const port = await findFreePort();
   order = { ...order, vault: { host: "127.0.0.1", port } };
   source.startWriting();
@@ -174,7 +174,7 @@ test("[vault-outage] a vault that is away is trouble; once it is there, one poin
   await expectPoints(2);
 });
 
-test("a guest that runs elsewhere by now: the courier stands still, and tells its agent by whom", async () => {
+test("the courier of a superseded guest pauses, and reports who started the guest", async () => {
   const by = { generation: 1, by: "the admin of site b", reason: "fire", at: "2026-01-31T08:30:00.000Z" };
   vault.supersededBy = { tag: "superseded", ...by };
   source.startWriting();

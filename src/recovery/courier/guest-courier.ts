@@ -1,8 +1,8 @@
 /**
- * Sends the recovery points of one guest from this side to its vault, for as long as the process lives.
+ * The courier (DR sender): sends one guest's recovery points from this side to its vault.
  *
- * A session has two connections, to the guest's engine and to the vault, and ends with either of them. Nothing is kept here that the
- * next session, or the next courier, could not learn from those two.
+ * A session has two connections, to the engine and to the vault, and ends when either closes. All state here can be
+ * rebuilt from those two.
  */
 import { dirname } from "node:path";
 import {
@@ -49,7 +49,7 @@ export class GuestCourier {
   readonly #status = new CourierStatus();
   readonly #throttle = new Throttle();
   #config: CourierConfig;
-  /** Aborted when a session has to begin anew with another order. */
+  /** Aborted to restart the session with a new order. */
   #change = new AbortController();
   #source: SourceLink | undefined;
   #ahead: CutAhead | undefined;
@@ -89,7 +89,7 @@ export class GuestCourier {
       this.#status.forgetFreeze();
     }
     if (isOther) {
-      this.#restart("the order has changed");
+      this.#restart("the configuration has changed");
     }
   }
 
@@ -221,7 +221,7 @@ export class GuestCourier {
     const source = await this.#openSource(welcome.newestPoint);
     const begun = await source.begun;
     if (JSON.stringify(roundUp(begun.disks)) !== JSON.stringify(disks)) {
-      throw new CourierFailure({ code: "SourceGone" }, "the guest's disks have changed");
+      throw new CourierFailure({ code: "SourceGone" }, "the VM's disks have changed");
     }
     const close = (): void => {
       vault.close(source.ended.reason as CourierFailure);
@@ -310,7 +310,7 @@ export class GuestCourier {
   }
 }
 
-/** The part of an order that the vault is told in `hello`. */
+/** The part of an order that is sent in `hello`. */
 const describeOrder = ({ guest, objectiveSeconds, tests }: RecoveryOrder) => ({
   guest,
   objectiveSeconds,

@@ -1,4 +1,4 @@
-/** Sends what a piece's log holds, thinned out. */
+/** Sends a segment's write log, with overlapping writes coalesced. */
 import { type FileHandle } from "node:fs/promises";
 import { assert } from "../../lib/assert.ts";
 import { type SourcePiece } from "../../replication/core/journal/source-port.ts";
@@ -29,7 +29,7 @@ export async function shipLog({ log, space, stream, onDone }: LogShipping): Prom
         onDone(read.at - doneBytes);
         doneBytes = read.at;
       }
-      await stream.flush(); // The next writes may be to the same places.
+      await stream.flush(); // The next writes may be to the same offsets.
     }
     onDone(log.bytes - doneBytes);
   } finally {

@@ -10,7 +10,7 @@ import { type LoggedWrite, planReads, readLoggedWrites, thinOut, WINDOW_WRITES }
 
 const write = (address: number, bytes: number, dataAt: number | null = 0): LoggedWrite => ({ address, bytes, dataAt });
 
-/** Which write each byte of a small space is of. */
+/** Maps each byte of a small address space to the write that it came from. */
 function paint(
   writes: readonly LoggedWrite[],
   order: readonly LoggedWrite[] = writes,
@@ -24,7 +24,7 @@ function paint(
   return space;
 }
 
-test("what is left of overlapping writes is disjoint, and makes the same disk in any order", async () => {
+test("coalesced writes are disjoint, and produce the same disk in any order", async () => {
   const writes = fc.array(
     fc.record({ address: fc.nat(60), bytes: fc.integer({ min: 1, max: 30 }), isZero: fc.boolean() }),
     { maxLength: 25 },

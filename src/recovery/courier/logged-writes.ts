@@ -1,8 +1,8 @@
 /**
- * What a piece's log holds, and what of it is worth sending: of what was written more than once only the last.
+ * Reads and coalesces a segment's write log, so that only the last write to each range is sent.
  *
- * A log may be larger than memory, so only where its writes lie is read first, {@link WINDOW_WRITES} at a time. What was written
- * again in a later window is sent twice.
+ * A log may be larger than memory, so only the positions of its writes are read first, {@link WINDOW_WRITES} at a time.
+ * A range that is rewritten in a later window is sent twice.
  */
 import { type FileHandle } from "node:fs/promises";
 import { assert } from "../../lib/assert.ts";
@@ -20,7 +20,7 @@ export type LoggedWrite = {
 };
 
 export const WINDOW_WRITES = 32 * 1024;
-/** How many writes are thinned out in one turn of the event loop. That takes 10 ms. */
+/** How many writes are coalesced in one turn of the event loop. That takes 10 ms. */
 const TURN_WRITES = 4 * 1024;
 const CHUNK_BYTES = 64 * 1024;
 const RECORD_HEAD_BYTES = HEADER_BYTES + 24;
@@ -77,10 +77,10 @@ function parseRecord(
 }
 
 /**
- * The parts of these writes that no later one of them covers: disjoint, in the order of the log.
+ * Returns the parts of these writes that no later one covers: disjoint, in log order.
  *
- * The edges of all writes cut the space into stretches. From the last write to the first, each takes the stretches that nobody has
- * taken yet; `next` leads past those that are taken.
+ * The edges of all writes divide the address space into intervals. From last to first, each write claims the intervals
+ * that are still free; `next` skips those that are taken.
  */
 export async function thinOut(writes: readonly LoggedWrite[]): Promise<readonly LoggedWrite[]> {
   const edges = new Float64Array(2 * writes.length);
@@ -121,7 +121,7 @@ function cutOut({ address, dataAt }: LoggedWrite, from: number, to: number): Log
   return { address: from, bytes: to - from, dataAt: dataAt === null ? null : dataAt + from - address };
 }
 
-/** The first edge at or behind `address`. */
+/** The first edge at or after `address`. */
 function findEdge(edges: Float64Array, address: number): number {
   let [low, high] = [0, edges.length];
   while (low < high) {
@@ -135,7 +135,7 @@ function findEdge(edges: Float64Array, address: number): number {
   return low;
 }
 
-/** The first stretch from this one on that is not taken; shortens the way for the next search. */
+/** Finds the first free interval at or after `from`, with path compression. */
 function findFree(next: Uint32Array, from: number): number {
   let at = from;
   for (let following = next[at] ?? at; following !== at; following = next[at] ?? at) {

@@ -1,13 +1,13 @@
 /**
- * What a QEMU was started with, as far as the guest in it could tell: for a vault, whose own QEMU has to be the same machine to go on
- * from the guest's memory.
+ * Describes the guest-visible part of a QEMU command line. The vault needs an identical machine to resume from a memory
+ * snapshot.
  */
 import { encodeQemuValues, parseQemuValues, type QemuValues } from "../../lib/qemu-options.ts";
 import { type SavedArgument, type SavedMachine } from "../core/wire/saved-memory.ts";
 
 /**
- * `first` is the key for a value that is given without one. `keys` lists the keys that the vault is told; without it,
- * all are told. Paths are always left out.
+ * `first` is the implied key of a leading value. `keys` lists the keys sent to the vault; default: all. Paths are
+ * always omitted.
  */
 type KeptArgument = { readonly as?: string; readonly first: string; readonly keys?: readonly string[] };
 
@@ -60,7 +60,7 @@ const WITHOUT_EFFECT = new Set([
 export type DescribedQemu = Pick<SavedMachine, "qemuVersion" | "type" | "drives" | "ramBlocks"> & {
   /** Its command line, the program first. */
   readonly command: readonly string[];
-  /** The processor of this host; see `describeProcessor`. */
+  /** The CPU of this host; see `describeProcessor`. */
   readonly processor: string;
 };
 

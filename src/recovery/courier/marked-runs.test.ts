@@ -47,7 +47,7 @@ test("each disk's marks begin with a byte of their own", async () => {
   }
 });
 
-test("marks that are gone with their engine are no bug of the courier", async () => {
+test("a bitmap that disappeared with its engine is not treated as a bug", async () => {
   const marks = { path: join(tmpdir(), "twinrun-no-such-marks"), granuleCounts: [8] };
   const gone = { detail: { code: "SourceGone" } };
   await expect(loadMarks(marks)).rejects.toMatchObject(gone);

@@ -1,4 +1,4 @@
-/** Marked granules as runs, out of the engine's file of bits (MarksFile in source-port.ts), however large it is. */
+/** Reads the engine's dirty bitmap (MarksFile in source-port.ts), of any size, as runs of granules. */
 import { type FileHandle } from "node:fs/promises";
 import { countBits } from "../../lib/bits.ts";
 import { type MarksFile } from "../../replication/core/journal/source-port.ts";

@@ -1,8 +1,8 @@
 /**
- * Adds the guest's memory to a recovery point at a set interval, so that the guest can go on from that point.
+ * Periodically adds a memory snapshot to a recovery point, so that the guest can resume from that point.
  *
- * It has a connection to the vault of its own and uses what points of the disks leave of the line: none of them waits for it. The
- * next point of the disks that is cut after memory is due is the one that it belongs to.
+ * It uses a separate vault connection and yields the link to disk points, so it does not delay them. A snapshot belongs
+ * to the first disk point cut after it is due.
  */
 import { VAULT_MEMORY_PROTOCOL } from "../core/wire/vault-wire.ts";
 import { type PointSummary } from "../../replication/core/journal/recovery-order.ts";
@@ -18,11 +18,11 @@ import { elapsedSince } from "../../lib/elapsed.ts";
 
 export type MemoryProducerOptions = {
   readonly source: SourceLink;
-  /** Says hello over a connection of {@link VAULT_MEMORY_PROTOCOL}. */
+  /** Connects and completes the handshake of {@link VAULT_MEMORY_PROTOCOL}. */
   readonly connect: (protocols: readonly string[]) => Promise<GreetedVault>;
-  /** The current setting; undefined if no memory is wanted. */
+  /** The current interval; undefined if memory snapshots are disabled. */
   readonly everyMinutes: () => number | undefined;
-  /** Whether a point of the disks is on its way. */
+  /** Whether a disk point is in flight. */
   readonly isLineBusy: () => boolean;
   /** Called with the points whose memory the vault has. */
   readonly onPoints: (points: readonly PointSummary[]) => void;
@@ -44,14 +44,14 @@ type Wish = { readonly since: string | null; readonly resolve: (image: Image) =>
 const MINUTE_MS = 60_000;
 const LOOK_MS = 10_000;
 const RETRY_MS = MINUTE_MS;
-/** How long a batch of memory waits for the line at most, so that it is sent even if the line is always busy. */
+/** The longest that a batch of memory yields, so that it is sent even if the link is always busy. */
 const GIVE_WAY_MS = 2_000;
 const GIVE_WAY_LOOK_MS = 50;
 
 export class MemoryProducer {
   readonly #options: MemoryProducerOptions;
   #wish: Wish | undefined;
-  /** When the newest memory at the vault was taken, by this host's clock; undefined while nobody has asked. */
+  /** When the newest memory at the vault was taken, by this host's clock; undefined until it is known. */
   #newestAtMs: number | undefined;
 
   constructor(options: MemoryProducerOptions) {
@@ -59,8 +59,7 @@ export class MemoryProducer {
   }
 
   /**
-   * Takes a piece that was sent. `point` is the point that the vault made of it, or undefined if it made none because
-   * something had to be copied from the disks.
+   * Called for each sent segment. `point` is the resulting recovery point, or undefined if a disk copy had to come first.
    */
   take(piece: SourcePiece, point: string | undefined): void {
     const { source } = this.#options;
@@ -75,7 +74,7 @@ export class MemoryProducer {
       source.tellMemoryKept(null);
     }
     if (wish !== undefined) {
-      // The standby had not caught up yet, or the piece did not become a point, so ask again with the next piece.
+      // The standby had not caught up, or the segment did not become a point, so retry with the next segment.
       source.askMemory(wish.since);
     }
   }
@@ -88,7 +87,7 @@ export class MemoryProducer {
     }
   }
 
-  /** Returns after how many milliseconds to look again. */
+  /** Returns the delay until the next poll, in milliseconds. */
   async #look(): Promise<number> {
     const { source, everyMinutes, log, signal } = this.#options;
     const everyMs = (everyMinutes() ?? Infinity) * MINUTE_MS;
@@ -102,7 +101,7 @@ export class MemoryProducer {
       this.#wish = undefined;
       source.tellMemoryKept(null);
       if (!signal.aborted) {
-        log.warn({ error, againInMs: RETRY_MS }, "the vault does not get the guest's memory, only its disks");
+        log.warn({ error, againInMs: RETRY_MS }, "cannot send the VM's memory to the vault; sending only its disks");
       }
       return RETRY_MS;
     }
@@ -114,7 +113,7 @@ export class MemoryProducer {
       return await this.#options.connect([VAULT_MEMORY_PROTOCOL]);
     } catch (error) {
       if (/no[ _]application[ _]protocol/i.test(String(error))) {
-        const says = "the vault is of an earlier release, which keeps no memory of guests: upgrade it";
+        const says = "the vault runs an earlier release, which does not store VM memory: upgrade it";
         throw new CourierFailure({ code: "Refused" }, says, { cause: error });
       }
       throw error;
@@ -143,7 +142,7 @@ export class MemoryProducer {
         const kept = await this.#ship(image, vault, stream);
         if (kept !== undefined) {
           this.#note(kept);
-          log.info({ at: new Date(image.piece.atMs).toISOString() }, "a recovery point has the guest's memory");
+          log.info({ at: new Date(image.piece.atMs).toISOString() }, "a recovery point has the VM's memory");
         }
       }
     } finally {
@@ -173,8 +172,8 @@ export class MemoryProducer {
   }
 
   /**
-   * Sends the image and returns the points whose memory the vault then has. Returns undefined if the pages were not of
-   * one moment; the next image then needs fewer of them.
+   * Sends the image and returns the points that then have memory. Returns undefined if the pages were inconsistent; the
+   * next image then needs fewer of them.
    */
   async #ship(
     { memory, piece, point }: Image,

@@ -1,6 +1,6 @@
 /**
- * Copies the memory of a guest to its vault, out of the QEMU that waits for it, while epochs go on changing it: what a page held
- * before it was changed is in the engine's log, and comes last.
+ * Copies a guest's memory from the standby QEMU to the vault while epochs keep changing it. The engine logs the
+ * previous content of each changed page, and that log is sent last.
  */
 import { open, readFile } from "node:fs/promises";
 import { assert } from "../../lib/assert.ts";
@@ -33,7 +33,7 @@ export type MemoryShipping = {
 
 const READ_BYTES = 1024 * 1024;
 
-/** Returns false if the pages reached the vault but are not of one moment, because the log had no room. */
+/** Returns false if the pages were sent but are inconsistent, because the log ran out of space. */
 export async function shipMemory({ memory, stream, askHashes, endReading }: MemoryShipping): Promise<boolean> {
   const { pid, startTime, ramBlocks, marks, isKnown } = memory;
   const machine = await readMachine(memory);
@@ -52,7 +52,7 @@ export async function shipMemory({ memory, stream, askHashes, endReading }: Memo
   }
   // Another process may have been given QEMU's pid, and the last pages may have been read from that process.
   if (readStartTime(pid) !== startTime) {
-    throw new CourierFailure({ code: "SourceGone" }, "the QEMU that waited for the guest has ended");
+    throw new CourierFailure({ code: "SourceGone" }, "the standby QEMU has exited");
   }
   const saved = await endReading();
   if (saved === null) {
@@ -72,7 +72,7 @@ export async function shipMemory({ memory, stream, askHashes, endReading }: Memo
 
 async function readMachine({ pid, ...memory }: SourceMemory): Promise<SavedMachine> {
   const command = await readFile(`/proc/${pid}/cmdline`, "utf8").catch((error: unknown) => {
-    throw new CourierFailure({ code: "SourceGone" }, "the QEMU that waited for the guest has ended", { cause: error });
+    throw new CourierFailure({ code: "SourceGone" }, "the standby QEMU has exited", { cause: error });
   });
   const { qemuVersion, machineType: type, drives, ramBlocks } = memory;
   return describeMachine({

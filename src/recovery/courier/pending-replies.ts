@@ -1,4 +1,4 @@
-/** Those who wait for the next answers of the other end, in the order in which they asked. */
+/** FIFO queue of callers that wait for the peer's replies. */
 type Waiting<Answer> = { readonly resolve: (answer: Answer) => void; readonly reject: (failure: unknown) => void };
 
 export class Answers<Answer> {
@@ -14,7 +14,7 @@ export class Answers<Answer> {
     return answer;
   }
 
-  /** Hands the answer to the caller that has waited longest. Returns false if none is waiting. */
+  /** Resolves the oldest waiter. Returns false if there is none. */
   take(answer: Answer): boolean {
     const first = this.#waiting.shift();
     first?.resolve(answer);

@@ -1,10 +1,11 @@
 /**
- * Makes one recovery point after the other, for as long as both connections last.
+ * The courier's main loop: produces recovery points for as long as both connections last.
  *
- * A piece of the engine's is cut when the next point is due. Its log is sent. Where it leaves something to copy, that is copied and
- * the next piece cut at once; where it does not, the vault has all that the guest had written when the piece was cut: a point.
+ * When a point is due, the engine cuts a segment and its log is sent. If the segment also has marked blocks, they are
+ * copied and the next segment is cut immediately. Otherwise the vault now has every write up to the cut, which makes a
+ * point.
  *
- * Logs are also sent during a copy. Otherwise the log would overflow during every long copy, and leave another one to be made.
+ * Logs are also sent during a copy. Otherwise the log would overflow during every long copy, and force another one.
  */
 import { randomUUID } from "node:crypto";
 import { type RecoveryOrder } from "../../replication/core/journal/recovery-order.ts";
@@ -32,7 +33,7 @@ export type PointProducer = {
   readonly vault: VaultLink;
   /** The disks as announced to the vault. */
   readonly disks: readonly LoggedDisk[];
-  /** Whether the engine knows all that the vault lacks. */
+  /** Whether the engine has tracked every block that the vault is missing. */
   readonly isKnown: boolean;
   readonly status: CourierStatus;
   /** The current order, which may change between points. */
@@ -40,7 +41,7 @@ export type PointProducer = {
   /** Called when the status has changed. */
   readonly onChanged: () => void;
   readonly onKept: () => void;
-  /** Takes the memory that comes with some pieces. */
+  /** Receives the memory snapshots that come with some segments. */
   readonly memory: Pick<MemoryProducer, "take">;
   readonly comparison: Pick<ScheduledComparison, "advance">;
 };
@@ -62,14 +63,14 @@ export const openPointStream = (
     },
   });
 
-/** Ends by throwing what ended either connection. */
+/** Runs until either connection fails, and throws that error. */
 export async function makePoints(making: PointProducer): Promise<never> {
   const { source, status, onChanged } = making;
   const stream = openPointStream(making, source.ended);
   const clockStepMs = watchClockStep();
   let mustCompare = !making.isKnown;
   let isCopied = false;
-  /** Asks for a freeze or a group cut only if the next piece can become a point. */
+  /** Asks for a freeze or a group cut only if the next segment can become a point. */
   const planNext = (): CutWish => (mustCompare || isCopied ? {} : planWish(making));
   making.ahead.planWish = (): CutWish | undefined =>
     mustCompare || isCopied || source.ended.aborted || status.state !== "current" ? undefined : planNext();
@@ -80,7 +81,7 @@ export async function makePoints(making: PointProducer): Promise<never> {
     const { wish, piece: cutting } = making.ahead.take(planNext());
     const piece = await cutting;
     status.whenWished(wish, piece, readNow());
-    // Set before anything is awaited: a piece that is cut ahead of the copy cannot complete it.
+    // Set before anything is awaited: a segment that is cut ahead of the copy cannot complete it.
     isCopied = mustCompare || piece.marks !== null;
     status.state = mustCompare ? "comparing" : isCopied ? "copying" : "current";
     if (isCopied) {
@@ -90,7 +91,7 @@ export async function makePoints(making: PointProducer): Promise<never> {
       await sendLog(making, piece, stream);
       await endPoint(making, piece, stream);
       if (clockStepMs() !== 0) {
-        // The vault judges the age of points by the clock reading in the hello.
+        // The vault computes the age of points from the clock reading in the hello.
         throw new CourierFailure({ code: "SourceGone" }, "the clock of this node was set; reconnecting to the vault");
       }
     }
@@ -110,7 +111,9 @@ async function sendLog(
   }
 }
 
-/** Sends a piece that needs a copy, and those that are cut meanwhile. Afterwards the vault lacks only the next piece. */
+/**
+ * Sends a segment that needs a copy, and those that are cut meanwhile. Afterwards the vault is missing only the next segment.
+ */
 async function catchUp(
   making: PointProducer,
   first: SourcePiece,
@@ -162,7 +165,7 @@ async function awaitCut(making: PointProducer): Promise<void> {
   }
 }
 
-/** A guest that moves to another site stands still: it can neither be frozen nor cut with others any more. */
+/** During a planned move the guest is paused, so it cannot be frozen or cut with its group. */
 function planWish(making: PointProducer): CutWish {
   const { objectiveSeconds, group } = making.order();
   if (making.status.move !== undefined) {

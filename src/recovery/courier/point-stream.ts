@@ -1,8 +1,9 @@
 /**
- * What is sent for one point, in batches of about a MiB: packed, compressed where that pays, and counted as the vault counts it.
+ * Outgoing data stream of a point: packs batches of about 1 MiB, compresses them if worthwhile, and counts them as the
+ * vault does.
  *
- * The vault keeps the order of frames, not that within a frame. So nothing that is added may overlap with what was added since the
- * last {@link PointStream.flush}.
+ * The vault preserves the order of frames, but not the order within a frame. So data that is added between two calls of
+ * {@link PointStream.flush} must not overlap.
  */
 import { promisify } from "node:util";
 import { constants, zstdCompress } from "node:zlib";

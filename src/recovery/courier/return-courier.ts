@@ -1,4 +1,4 @@
-/** A courier that goes the other way: it brings the guest's disks back from the vault, says when they are there, and rests. */
+/** Failback courier: restores the guest's disks from the vault, reports completion, and then idles. */
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { VaultReader } from "../client/vault-reader.ts";
 import {
@@ -33,8 +33,8 @@ type Asking = {
 };
 
 /**
- * Waits for a return point other than `last`; null if the vault has given the guest back. If the return was called off, none comes;
- * the agent ends this process when it hears of that.
+ * Waits for a failback point other than `last`; null if the vault has released the guest. If the failback is cancelled
+ * this never resolves, and the agent stops the process.
  */
 async function awaitNextPoint(
   { order, superseded, credentials, signal }: Asking,
@@ -89,7 +89,7 @@ export class ReturnCourier {
     });
     const asking = { order: config.order, superseded: config.superseded, credentials, signal: this.#end.signal };
     let brought: ReturnPoint | undefined;
-    // Each attempt asks the vault for the point. The one in the order is out of date if a courier before this one has brought it.
+    // Each attempt queries the vault, because the point in the order is stale if an earlier courier has restored it.
     const bringNext = async (): Promise<boolean> => {
       const point = await awaitNextPoint(asking, brought);
       if (point === null) {
@@ -97,11 +97,11 @@ export class ReturnCourier {
       }
       const there = await disks.run(point);
       brought = point;
-      log.info({ point: point.number }, "the guest's disks are as they were at its vault");
+      log.info({ point: point.number }, "restored the VM's disks from its vault");
       return there === null;
     };
     while (!(await this.#insist(bringNext))) {
-      // The guest still runs there, and the rest follows when it has ended.
+      // The guest still runs there. The remaining changes follow once it has stopped.
     }
     sendToAgent({ tag: "returned" });
   }
@@ -116,7 +116,7 @@ export class ReturnCourier {
       } catch (error) {
         const failure = parseCourierFailure(error);
         this.#failure = failure;
-        this.#options.log.warn({ error: failure }, `the guest's disks are not back yet: ${failure.message}`);
+        this.#options.log.warn({ error: failure }, `cannot restore the VM's disks yet: ${failure.message}`);
         await sleep(decideRetryMs(failure.detail.code, failuresCount, Math.random()), this.#end.signal);
       }
     }

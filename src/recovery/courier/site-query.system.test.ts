@@ -15,7 +15,7 @@ beforeAll(async () => {
 });
 afterAll(() => bench.remove());
 
-test("a guest that the vault has never heard of may run, but not one whose return it has forgotten", async () => {
+test("a guest unknown to the vault may run, but not one whose failback it has forgotten", async () => {
   const order = buildRecoveryOrder({ vault: { host: "127.0.0.1", port: bench.port }, tls: filesOf(bench.pki, site) });
   const question = { order, takesBack: true, timeoutMs: 10_000 };
   expect(await askForOtherSite(question)).toBeNull();

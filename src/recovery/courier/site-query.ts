@@ -1,4 +1,4 @@
-/** Asks a guest's vault whether another site runs the guest by now. That changes nothing there, and takes no courier's place. */
+/** Queries a guest's vault for its location. The query is read-only, and does not displace a connected courier. */
 import { isOrderOfReturn } from "../../api/return-order.ts";
 import { TlsCredentials } from "../../platform/net/tls.ts";
 import { VaultReader, VaultReadFailure } from "../client/vault-reader.ts";
@@ -10,14 +10,14 @@ import {
 
 export type SiteQuery = {
   readonly order: RecoveryOrder;
-  /** This host can bring the guest's disks to a point of the vault. */
+  /** Whether this host can perform a failback. */
   readonly takesBack: boolean;
   readonly timeoutMs: number;
   /** Why the VM is stopped here, if it is. */
   readonly superseded?: Supersession | undefined;
 };
 
-/** Explains the answer "forgotten". */
+/** Explains the result "forgotten". */
 export const explainForgotten = ({ by, at }: Supersession): string =>
   `the vault has no record that ${by} started this VM at another site at ${at}, so it stays stopped here; ` +
   "if it runs nowhere else, release it: remove spec.disasterRecovery (on plain hosts, recovery in both assignments), " +
@@ -49,7 +49,7 @@ export async function askForOtherSite({
       vault.close();
     }
   } catch (error) {
-    // A vault has agreed to a return before its order is given. If it has forgotten that, the former site may have the guest.
+    // A vault accepts a failback before it is ordered. If it has lost that record, the source site may be running the guest.
     if (error instanceof VaultReadFailure && error.detail.code === "NotFound" && !isOrderOfReturn(order)) {
       return superseded === undefined ? null : "forgotten";
     }

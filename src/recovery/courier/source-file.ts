@@ -1,4 +1,4 @@
-/** Opens what the guest's engine has written for its courier; an engine that ends takes it away. */
+/** Opens a file that the engine wrote for its courier. The engine removes it on exit. */
 import { type FileHandle, open } from "node:fs/promises";
 import { CourierFailure } from "./courier-failure.ts";
 

@@ -1,4 +1,4 @@
-/** The courier's end of source-port.ts: a connection to the engine of its guest. */
+/** Client for source-port.ts: the courier's connection to its guest's engine. */
 import { createConnection, type Socket } from "node:net";
 import { createInterface } from "node:readline";
 import {
@@ -17,24 +17,24 @@ export type Begun = Extract<FromSource, { readonly tag: "begun" }>;
 
 export class SourceLink {
   readonly begun: Promise<Begun>;
-  /** The newest point at the vault: the one that this began with, or a later one that was kept. */
+  /** The newest point at the vault: the initial one, or a later one that was committed. */
   newestPoint: string | null;
-  /** Whether something was cut that the vault has no whole point of. */
+  /** Whether a segment was cut that is not yet part of a committed point. */
   hasUnkept = false;
-  /** Whether the vault has kept a point since this link began. From then on the engine knows what the vault lacks. */
+  /** Whether a point was committed during this connection. From then on the engine tracks what the vault is missing. */
   hasKept = false;
   /** The size of the guest's memory; undefined while the engine offers none. */
   memoryBytes: number | undefined;
   onBacklog: (backlog: Backlog) => void = () => undefined;
   readonly #socket: Socket;
   readonly #end = new AbortController();
-  /** Pieces are numbered from 1. */
+  /** Segments are numbered from 1. */
   #cutsCount = 0;
   readonly #beginnings = new Answers<Begun>();
   readonly #pieces = new Answers<SourcePiece>();
   readonly #mismatches = new Answers<readonly number[]>();
   #memorySince: string | null | undefined;
-  /** The number of the piece that is to have memory; undefined before it is cut. */
+  /** The number of the segment that is to have memory; undefined before it is cut. */
   memoryPiece: number | undefined;
   readonly #memoryLogs = new Answers<SourceFile | null>();
 
@@ -43,15 +43,15 @@ export class SourceLink {
     this.newestPoint = newestPoint;
     this.#socket = createConnection(path);
     this.#socket.on("error", (error) => {
-      this.#fail(`the guest's engine cannot be reached: ${error.message}`);
+      this.#fail(`the VM's engine cannot be reached: ${error.message}`);
     });
     this.#socket.on("close", () => {
-      this.#fail("the guest's engine has ended the connection");
+      this.#fail("the VM's engine closed the connection");
     });
     const lines = createInterface({ input: this.#socket });
     lines.on("error", () => undefined); // The socket's own error handler reports the same error.
     lines.on("line", (line) => {
-      // The engine is of the same build as we are: its messages are what the type says.
+      // The engine is from the same build, so its messages need no validation.
       this.#take(JSON.parse(line) as FromSource);
     });
     this.begun = this.#beginnings.next();
@@ -77,15 +77,15 @@ export class SourceLink {
     return piece;
   }
 
-  /** Asks for memory with the next piece. `since` is the point whose memory the vault has, or null if it has none. */
+  /** Requests memory with the next segment. `since` is the point whose memory the vault has, or null if it has none. */
   askMemory(since: string | null): void {
     this.#memorySince = since;
     this.memoryPiece = undefined;
   }
 
   /**
-   * Tells the engine that all marked pages of the last piece with memory were read. Resolves with its log of saved
-   * pages, or with null if what was read is not of one moment.
+   * Notifies the engine that all marked pages of the snapshot were read. Resolves with its log of saved pages, or with
+   * null if the pages are inconsistent.
    */
   endMemory(): Promise<SourceFile | null> {
     this.ended.throwIfAborted();
@@ -95,8 +95,8 @@ export class SourceLink {
   }
 
   /**
-   * Tells the engine which point's memory the vault has kept. Null means that it kept nothing of what was sent since
-   * the newest point with memory.
+   * Notifies the engine of the point whose memory the vault has committed. Null: everything sent since the last one was
+   * discarded.
    */
   tellMemoryKept(point: string | null): void {
     if (!this.ended.aborted) {
@@ -114,7 +114,7 @@ export class SourceLink {
     this.#send({ tag: "logSent", piece });
   }
 
-  /** Resolves with those of the differing granules that no recent write explains. With `repair` the next piece has them marked. */
+  /** Resolves with those of the differing granules that no recent write explains. With `repair` the next segment marks them. */
   findMismatched(disk: number, granules: readonly number[], repair: boolean): Promise<readonly number[]> {
     this.ended.throwIfAborted();
     this.#send({ tag: "differing", disk, granules, repair });
@@ -129,7 +129,7 @@ export class SourceLink {
   }
 
   close(): void {
-    this.#fail("closed here");
+    this.#fail("closed locally");
   }
 
   #send(message: ToSource): void {

@@ -1,9 +1,9 @@
 /**
- * The courier's end of vault-wire.ts: a connection to the vault of its guest.
+ * Client for vault-wire.ts: the courier's connection to its guest's vault.
  *
- * Frames leave in the order of the calls, within the rate of the throttle. What is asked is answered in its order. A vault that
- * takes nothing, or leaves a question without an answer, counts as gone: a line that swallows everything would hold a point up for
- * a quarter of an hour before the kernel gives it up.
+ * Frames are sent in call order, limited by the throttle, and responses arrive in request order. A vault that stops
+ * reading or responding times out, because the kernel would take 15 minutes to drop a connection whose packets are
+ * lost.
  */
 import { connectSecurely } from "../../platform/net/secure-connect.ts";
 import { type ClosedReason, FrameConnection } from "../../platform/net/frame-connection.ts";
@@ -47,7 +47,7 @@ const STUCK_MS_MAX = 30_000;
 const ANSWER_MS_MAX = 180_000;
 
 export class VaultLink {
-  /** Called when the guest is to move to the vault's site, and with null when it no longer is. */
+  /** Called when a planned move starts, and with null when it is cancelled. */
   onSite: (elsewhere: Whereabouts | null) => void = () => undefined;
   readonly #connection: FrameConnection<VaultFrame>;
   readonly #throttle: Throttle;
@@ -56,7 +56,7 @@ export class VaultLink {
   readonly #wanted: HashesWanted[] = [];
   readonly #hashes = new Answers<Uint8Array>();
   readonly #watch: NodeJS.Timeout;
-  /** When a question was asked, or anything arrived. */
+  /** When the last request was sent or data was received. */
   #heardAtMs = 0;
 
   private constructor(connection: FrameConnection<VaultFrame>, throttle: Throttle) {
@@ -110,7 +110,7 @@ export class VaultLink {
     this.#connection.send(encodeVaultMessage({ tag: "memoryOf", point }));
   }
 
-  /** Resolves once the point is whole and durable at the vault. */
+  /** Resolves once the point is complete and durable at the vault. */
   endPoint(end: Extract<ToVault, { readonly tag: "pointEnd" }>): Promise<MessageOf<"pointKept">> {
     return this.#ask(end, "pointKept");
   }
@@ -123,7 +123,7 @@ export class VaultLink {
     return this.#hashes.next();
   }
 
-  /** Resolves when there is room for more. */
+  /** Resolves when the send buffer has drained. */
   async send(parts: VaultFrameParts): Promise<void> {
     const bytes = parts.reduce((sum, part) => sum + part.byteLength, 0);
     await this.#throttle.pass(bytes, this.ended);
@@ -134,7 +134,7 @@ export class VaultLink {
   }
 
   /** Closes the connection, and rejects all pending requests with `failure`. */
-  close(failure = new CourierFailure({ code: "VaultUnreachable" }, "closed here")): void {
+  close(failure = new CourierFailure({ code: "VaultUnreachable" }, "closed locally")): void {
     this.#fail(failure);
   }
 
@@ -169,7 +169,7 @@ export class VaultLink {
     }
   }
 
-  /** A vault may say at any time that it takes no more, or that the guest runs elsewhere. */
+  /** A vault may send a refusal or a location change at any time. */
   #takeMessage(message: FromVault): void {
     if (message.tag === "site") {
       this.onSite(message.elsewhere);
@@ -200,9 +200,9 @@ export class VaultLink {
     const isStuck = backlogBytes > 0 && nowMs - progressedAtMs > STUCK_MS_MAX;
     const isAwaited = this.#messages.isAwaited || this.#hashes.isAwaited;
     if (isStuck || (isAwaited && nowMs - Math.max(progressedAtMs, this.#heardAtMs) > ANSWER_MS_MAX)) {
-      const says = isStuck ? "the vault has taken nothing" : "the vault has not answered";
+      const says = isStuck ? "the vault has accepted no data" : "the vault has not answered";
       const seconds = (isStuck ? STUCK_MS_MAX : ANSWER_MS_MAX) / 1000;
-      const message = `${says} for ${seconds} seconds: look at the line, and at the vault's log`;
+      const message = `${says} for ${seconds} seconds: check the WAN link and the vault's log`;
       this.#fail(new CourierFailure({ code: "VaultUnreachable" }, message));
     }
   }
@@ -228,19 +228,19 @@ function whyRefused(answer: FromVault, to: ToVault["tag"] | "nothing"): CourierF
   }
   if (answer.tag === "superseded") {
     const { generation, by, reason, at, isPlanned } = answer;
-    const says = `${by} has started this guest at another site at ${at} (${reason}): it stands still here until somebody decides`;
+    const says = `${by} has started this VM at another site at ${at} (${reason}): it stays paused here until an administrator decides`;
     return new CourierFailure({ code: "Superseded", generation, by, reason, at, isPlanned }, says);
   }
-  return unexpected(`${answer.tag} in answer to ${to}`);
+  return unexpected(`${answer.tag} in response to ${to}`);
 }
 
 function unexpected(what: string): CourierFailure {
-  const says = `the vault sent ${what}, which does not belong there: run versions on both sites that fit together`;
+  const says = `the vault unexpectedly sent ${what}: run compatible versions at both sites`;
   return new CourierFailure({ code: "Refused" }, says);
 }
 
 function whyClosed(reason: ClosedReason): CourierFailure {
-  const says = reason.tag === "failed" ? reason.failure.message : "the vault has ended the connection";
+  const says = reason.tag === "failed" ? reason.failure.message : "the vault closed the connection";
   return new CourierFailure(
     { code: "VaultUnreachable" },
     says,
