@@ -1,4 +1,4 @@
-/** Who can freeze the file systems of a guest that runs on this node. */
+/** Finds the socket through which a local guest's file systems can be frozen. */
 import { readFileSync } from "node:fs";
 import { findGuestAgentChannel } from "../core/node/guest-agent-channel.ts";
 import { nameInRoot } from "../../platform/linux/pinned-path.ts";
@@ -8,13 +8,13 @@ import { type FreezeTarget } from "../../replication/core/journal/freeze.ts";
 /** Where KubeVirt's launcher listens for virt-handler, in the pod. */
 const LAUNCHER_SOCKET = "/var/run/kubevirt/sockets/launcher-sock";
 const NO_CHANNEL =
-  "its QEMU has no channel to an agent in it: add -chardev socket,id=agent,path=PATH,server=on,wait=off and " +
+  "its QEMU has no guest agent channel: add -chardev socket,id=agent,path=PATH,server=on,wait=off and " +
   "-device virtserialport,chardev=agent,name=org.qemu.guest_agent.0";
 
-/** A sentence for people when nobody can. */
+/** Returns a user-facing reason if there is no target. */
 export function findFreezeTarget(qemu: QemuOrigin, found: FoundGuest | undefined): FreezeTarget | string {
   if (found === undefined) {
-    return "the guest does not run here";
+    return "the VM does not run here";
   }
   if (qemu.tag === "local") {
     const socketPath = findGuestAgentChannel(qemu.args);
@@ -23,7 +23,7 @@ export function findFreezeTarget(qemu: QemuOrigin, found: FoundGuest | undefined
   const { namespace } = qemu;
   const domain = readDomainName(found.pid);
   if (domain?.startsWith(`${namespace}_`) !== true) {
-    return "its QEMU does not have the name that KubeVirt gives one";
+    return "its QEMU does not have a KubeVirt domain name";
   }
   const socketPath = nameInRoot(found.qemuRoot, LAUNCHER_SOCKET);
   return { tag: "launcher", socketPath, namespace, name: domain.slice(namespace.length + 1) };

@@ -1,4 +1,4 @@
-/** Talks to the agent in a guest (qemu-guest-agent), through the socket on which QEMU listens for that. One command at a time. */
+/** Client for qemu-guest-agent, over QEMU's chardev socket. One command at a time. */
 import { randomInt } from "node:crypto";
 import { connect, type Socket } from "node:net";
 import { createInterface } from "node:readline";
@@ -8,11 +8,11 @@ import { type Freezer, FreezeRefusal } from "./guest-freezing.ts";
 
 type Answer = { readonly return?: unknown; readonly error?: { readonly desc?: string } };
 
-/** How long an idle guest agent may take to say that it is there. */
+/** Timeout of guest-sync for an idle guest agent. */
 const SYNC_MS = 3_000;
 /** A command may take long, because a freeze first flushes everything that the guest has not written yet. */
 const COMMAND_MS = 60_000;
-/** This limit is longer than any answer to the commands that are sent here. */
+/** This limit is longer than any response to the commands that are sent here. */
 const LINE_LENGTH_MAX = 64 * 1024;
 
 export class GuestAgentClient implements Freezer {
@@ -30,12 +30,12 @@ export class GuestAgentClient implements Freezer {
       throw new FreezeRefusal(messageOf(error));
     });
     if (status === "frozen") {
-      throw new FreezeRefusal("somebody else has frozen them, who has to thaw them as well");
+      throw new FreezeRefusal("another client has frozen them, and must also thaw them");
     }
     const { return: count, error } = await this.#execute("guest-fsfreeze-freeze");
     if (error !== undefined || count === 0) {
       // The agent has thawed what it froze before it failed.
-      throw new FreezeRefusal(`the agent in the guest did not freeze any: ${error?.desc ?? "it found none"}`);
+      throw new FreezeRefusal(`the guest agent did not freeze any: ${error?.desc ?? "it found none"}`);
     }
   }
 
@@ -47,7 +47,7 @@ export class GuestAgentClient implements Freezer {
     const { error } = await this.#execute("guest-fsfreeze-thaw");
     const after = error === undefined ? "thawed" : (await this.#execute("guest-fsfreeze-status")).return;
     if (after !== "thawed") {
-      throw new Error(`the agent in the guest does not thaw it: ${error?.desc ?? "it does not say why"}`);
+      throw new Error(`the guest agent failed to thaw it: ${error?.desc ?? "no reason given"}`);
     }
     return true;
   }
@@ -57,7 +57,7 @@ export class GuestAgentClient implements Freezer {
     this.#socket = undefined;
   }
 
-  /** Answers to an earlier client may still be in the channel; they come first and are skipped. */
+  /** Responses to an earlier client may still be in the channel; they come first and are skipped. */
   async #execute(command: string): Promise<Answer> {
     this.#socket ??= this.#connect();
     const id = randomInt(1, 2 ** 31);
@@ -66,10 +66,10 @@ export class GuestAgentClient implements Freezer {
   }
 
   #ask(message: object, timeoutMs: number, isMeant: (answer: Answer) => boolean): Promise<Answer> {
-    this.#fail(new Error("something else is asked by now"));
+    this.#fail(new Error("superseded by a newer request"));
     return new Promise<Answer>((resolve, reject) => {
       const stopTimer = startLateTimer(timeoutMs, () => {
-        reject(new Error("no agent answers in the guest: install qemu-guest-agent there, and start it"));
+        reject(new Error("the guest agent does not respond: install qemu-guest-agent in the VM, and start it"));
       });
       this.#hear = (answer): void => {
         if (isMeant(answer)) {
@@ -106,7 +106,7 @@ export class GuestAgentClient implements Freezer {
   }
 }
 
-/** The guest may say anything. */
+/** The guest's output is untrusted. */
 function parseAnswer(line: string): Answer {
   try {
     return line.length > LINE_LENGTH_MAX ? {} : (Object(JSON.parse(line)) as Answer);

@@ -1,4 +1,4 @@
-/** A guest that is frozen for a recovery point is thawed again, whatever becomes of those who wanted it. The guest is played. */
+/** A guest that is frozen for a recovery point is always thawed, whichever process dies. The guest is fake. */
 import { spawn } from "node:child_process";
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -39,7 +39,7 @@ const startFreezer = (): GuestFreezer =>
     log: silentLog,
   });
 
-/** Of the process that has the guest frozen. */
+/** Identifies the freezer process. */
 const listWorkers = (): readonly number[] =>
   listEnvironments((environment) => environment.includes(`TWINRUN_FREEZER=${directory}`)).map(
     ({ identity }) => identity.pid,
@@ -48,20 +48,20 @@ const listWorkers = (): readonly number[] =>
 const waitForNews = (tag: FreezeUpdate["tag"]): Promise<FreezeUpdate> =>
   until(`the guest is ${tag}`, () => news.find((each) => each.tag === tag));
 
-test("it is frozen until it is to be thawed, and nothing is left of that", async () => {
+test("the guest stays frozen until a thaw is requested, and no state remains", async () => {
   const freezer = startFreezer();
   freezer.follow("freeze");
   await waitForNews("frozen");
   expect(guest.isFrozen).toBe(true);
   freezer.follow("thaw");
-  // On a busy machine its time may be over by then.
+  // On a busy host the freeze may have timed out by then.
   expect(await waitForNews("thawed")).toMatchObject({ why: expect.stringMatching(/^$|\b8 s/) });
   expect(guest.isFrozen).toBe(false);
   await until("its process ends", () => (listWorkers().length === 0 ? true : undefined));
   await until("no file says that it is frozen", () => !readdirSync(directory).includes("frozen.json") || undefined);
 });
 
-test("nobody thaws it: then it is thawed after a while, which the point is told", async () => {
+test("without a request the guest is thawed after a timeout, which is reported", async () => {
   startFreezer().follow("freeze");
   await waitForNews("frozen");
   expect(await waitForNews("thawed")).toMatchObject({ why: textWith("8 s") });
@@ -110,7 +110,7 @@ function withoutProcesses(act: () => void): void {
   }
 }
 
-test("no process can be started: a freeze is given up, a thaw is tried again", async () => {
+test("no process can be started: a freeze is aborted, a thaw is retried", async () => {
   withoutProcesses(() => {
     startFreezer().follow("freeze");
   });
@@ -124,7 +124,7 @@ test("no process can be started: a freeze is given up, a thaw is tried again", a
   await until("it is thawed", () => !guest.isFrozen || undefined);
 });
 
-test("an agent that has no file descriptors left gives the freeze up and lives on", async () => {
+test("an agent that has no file descriptors left aborts the freeze and keeps running", async () => {
   const code = `
     const { openSync } = await import("node:fs");
     const { GuestFreezer } = await import(${JSON.stringify(new URL("guest-freezer.ts", import.meta.url).href)});
@@ -144,7 +144,7 @@ test.each([
   ["has no agent", { isSilent: true }, "install qemu-guest-agent"],
   ["cannot be frozen", { refusal: "a file system is busy" }, "a file system is busy"],
   ["is frozen by somebody else", { isFrozen: true }, "somebody else"],
-])("a guest that %s stays as it is, and the reason is said", async (_what, state, why) => {
+])("a guest that %s stays as it is, and the reason is reported", async (_what, state, why) => {
   Object.assign(guest, state);
   const freezer = startFreezer();
   await until("the reason is said", () => {

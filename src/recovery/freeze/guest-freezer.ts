@@ -1,8 +1,8 @@
 /**
- * Has the guest frozen and thawed that runs here, as its engine wishes; the work is done by a process of its own (main/freeze.ts).
+ * Freezes and thaws a local guest at its engine's request, through a helper process (main/freeze.ts).
  *
- * That process thaws the guest when it is told to, when its time is over, and when this one dies. For the case that it dies itself, a
- * file in the guest's run directory says that the guest may be frozen; whoever finds it there has it thawed.
+ * The helper thaws the guest on request, on timeout, and when this process dies. In case the helper itself dies, a file
+ * in the guest's run directory records that the guest may be frozen, and the next process to find it thaws the guest.
  */
 import { type ChildProcess } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -21,7 +21,7 @@ import { keepStateFile, removeStateFile } from "../../platform/linux/state-file.
 
 export type GuestFreezerOptions = {
   readonly runDirectory: string;
-  /** Who can freeze the guest that runs here now; a sentence for people when nobody can. */
+  /** Returns the current freeze target, or a user-facing reason why there is none. */
   readonly findTarget: () => FreezeTarget | string;
   readonly onNews: (news: FreezeUpdate) => void;
   readonly log: Log;
@@ -68,7 +68,7 @@ export class GuestFreezer {
     }
   }
 
-  /** To be called when a guest goes on here that may have been frozen at its other side. */
+  /** Call when a guest resumes here that may have been frozen on the other side. */
   thawFound(): void {
     if (this.#process === undefined) {
       this.#start("thaw");
@@ -116,7 +116,7 @@ export class GuestFreezer {
   /** A point can do without a freeze, but a guest that may be frozen has to be thawed. */
   #whenNotStarted(error: unknown, mayBeFrozen: boolean): void {
     this.#process = undefined;
-    this.#options.log.error({ error }, "cannot start the process that freezes and thaws the guest");
+    this.#options.log.error({ error }, "cannot start the process that freezes and thaws the VM");
     this.#options.onNews({ tag: "thawed", why: `no process could be started for it: ${messageOf(error)}` });
     if (mayBeFrozen) {
       setTimeout(() => {
@@ -133,7 +133,7 @@ export class GuestFreezer {
       removeStateFile(this.#path);
       return;
     }
-    this.#options.log.error({ code }, "the process that freezes the guest has died; another one thaws it");
+    this.#options.log.error({ code }, "the process that freezes the VM has died; another one thaws it");
     this.#options.onNews({ tag: "thawed", why: "the process that freezes them has died" });
     setTimeout(() => {
       this.thawFound();

@@ -1,6 +1,6 @@
 /**
- * Freezes the file systems of one guest for as long as a recovery point needs, and thaws them whatever happens to those who wanted
- * it. It is the work of a process of its own (main/freeze.ts), for a guest that stays frozen is as good as dead.
+ * Freezes one guest's file systems for a recovery point, and guarantees the thaw. It runs in a separate process
+ * (main/freeze.ts) that survives the requester, because a guest left frozen is unusable.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Failure, messageOf } from "../../lib/failure.ts";
@@ -9,7 +9,7 @@ import { monotonicMs } from "../../platform/telemetry/clock.ts";
 
 /** A way to freeze the guest: its own agent, or KubeVirt's launcher. */
 export interface Freezer {
-  /** Rejects with a sentence for people: with a {@link FreezeRefusal} when it has not touched the guest. */
+  /** Rejects with a user-facing message; with a {@link FreezeRefusal} if the guest is unchanged. */
   freeze(): Promise<void>;
   /** Resolves when the file systems are thawed for certain, with whether they were frozen until then. */
   thaw(): Promise<boolean>;
@@ -30,7 +30,7 @@ export type GuestFreezingOptions = {
   readonly onOver: () => void;
 };
 
-/** The time that the guest agent gives VSS. The engine requests a thaw earlier if the objective does not allow that much. */
+/** The time that the guest agent gives VSS. The engine requests a thaw earlier if the RPO does not allow that much. */
 const FREEZE_MS = 60_000;
 /** The longest time that file systems stay frozen: Windows thaws by itself after 10 s. */
 const HOLD_MS = 8_000;
@@ -50,7 +50,7 @@ export class GuestFreezing {
     this.#options = options;
   }
 
-  /** The first wish: `thaw` is for a guest that may have been left frozen. */
+  /** The initial request: `thaw` is for a guest that may have been left frozen. */
   begin(wish: FreezeRequest): void {
     if (wish === "freeze") {
       void this.#freeze();
@@ -68,7 +68,7 @@ export class GuestFreezing {
     this.#state = "thawing";
     clearTimeout(this.#limit);
     if (before === "freezing") {
-      // Nobody has to wait for a guest that is not frozen yet, and perhaps never will be.
+      // Report immediately: the guest is not frozen yet, and may never be.
       this.#options.tell({ tag: "thawed", why: why === "" ? "they were not frozen yet" : why });
       void this.#thaw(monotonicMs() + UNSURE_MS).then(() => {
         this.#end();
@@ -112,7 +112,7 @@ export class GuestFreezing {
       clearTimeout(this.#limit);
       tell({ tag: "frozen" });
       this.#limit = setTimeout(() => {
-        this.thaw(`the recovery point was not cut within ${HOLD_MS / 1000} s`);
+        this.thaw(`the recovery point was not taken within ${HOLD_MS / 1000} s`);
       }, HOLD_MS);
     }
   }

@@ -1,4 +1,4 @@
-/** What is said to KubeVirt's launcher, and what is made of its answers; the launcher is played. */
+/** Requests to a fake virt-launcher, and the handling of its responses. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { createServer, type Http2Server } from "node:http2";
 import { tmpdir } from "node:os";
@@ -12,7 +12,7 @@ let directory: string;
 let server: Http2Server;
 let client: LauncherClient;
 let calls: Call[];
-/** By method: the message of the answer, or the reason of a refusal. */
+/** By method: the message of the response, or the reason of a refusal. */
 let answers: Readonly<Record<string, Buffer | string>>;
 
 const frame = (message: Buffer): Buffer => Buffer.concat([Buffer.from([0, 0, 0, 0, message.length]), message]);
@@ -50,7 +50,7 @@ afterEach(async () => {
   rmSync(directory, { recursive: true });
 });
 
-test("the instance is named, and thawed by KubeVirt when nobody does", async () => {
+test("the request names the VMI and sets KubeVirt's thaw timeout", async () => {
   await client.freeze();
   expect(await client.thaw()).toBe(true);
   expect(calls.map(({ method }) => method)).toEqual(["GetGuestInfo", "FreezeVirtualMachine", "UnfreezeVirtualMachine"]);

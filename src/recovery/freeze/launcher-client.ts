@@ -1,10 +1,10 @@
 /**
- * Has KubeVirt freeze a guest: libvirt has the channel to the guest's agent for itself, and virt-launcher, beside it in the pod, does
- * for virt-handler what is asked here (`kubevirt.cmd.v1.Cmd`, gRPC over a unix socket). It thaws the guest by itself when nobody
- * does.
+ * Client for virt-launcher's freeze API. libvirt holds the guest agent channel exclusively, so a freeze goes through the
+ * interface that virt-handler uses (`kubevirt.cmd.v1.Cmd`, gRPC over a unix socket). The launcher thaws the guest itself
+ * after a timeout.
  *
  *   FreezeVirtualMachine(FreezeRequest {1: VMI, 2: int32 unfreezeTimeoutSeconds})    UnfreezeVirtualMachine(VMIRequest {1: VMI})
- *   VMI {1: bytes, JSON of the VirtualMachineInstance, of which its name counts}     Response {1: bool success, 2: string message}
+ *   VMI {1: bytes, JSON of the VirtualMachineInstance, of which only the name is used}     Response {1: bool success, 2: string message}
  *   GetGuestInfo(EmptyRequest {})    GuestInfoResponse {1: Response, 2: JSON with the fsFreezeStatus of a moment ago}
  */
 import { connect as connectSession, constants, type ClientHttp2Session, type IncomingHttpHeaders } from "node:http2";
@@ -45,12 +45,12 @@ export class LauncherClient implements Freezer {
       throw new FreezeRefusal(messageOf(error));
     });
     if (/"fsFreezeStatus": *"frozen"/.test(info.toString("utf8"))) {
-      throw new FreezeRefusal("somebody else has frozen them, who has to thaw them as well");
+      throw new FreezeRefusal("another client has frozen them, and must also thaw them");
     }
     await this.#call("FreezeVirtualMachine", Buffer.concat([this.#vmi, encodeIntegerField(2, THAW_AFTER_SECONDS)]));
   }
 
-  /** KubeVirt does not tell whether it was frozen; nothing but this thaws it so soon. */
+  /** KubeVirt does not report whether the guest was frozen, but nothing else thaws it this early. */
   async thaw(): Promise<boolean> {
     await this.#call("UnfreezeVirtualMachine", this.#vmi);
     return true;
@@ -64,7 +64,7 @@ export class LauncherClient implements Freezer {
   async #call(method: string, message: Buffer): Promise<void> {
     const { success, message: says } = parseResponse(await this.#post(method, message));
     if (!success) {
-      throw new Error(`KubeVirt's launcher refuses: ${says === "" ? "it does not say why" : says}`);
+      throw new Error(`KubeVirt's launcher refuses: ${says === "" ? "no reason given" : says}`);
     }
   }
 
@@ -84,7 +84,7 @@ export class LauncherClient implements Freezer {
         bytes += part.length;
         parts.push(part);
         if (bytes > ANSWER_BYTES_MAX) {
-          call.destroy(new Error("KubeVirt's launcher sends more than an answer"));
+          call.destroy(new Error("the response of KubeVirt's launcher is too large"));
         }
       });
       let status: string | string[] | undefined;
@@ -123,7 +123,7 @@ export class LauncherClient implements Freezer {
   }
 }
 
-/** Fields that are not there have their default: no success, no words. */
+/** Missing fields have their protobuf defaults: false and the empty string. */
 function parseResponse(answer: Buffer): { readonly success: boolean; readonly message: string } {
   const { integers, buffers } = decodeProtobuf(
     answer.subarray(GRPC_PREFIX_BYTES),
