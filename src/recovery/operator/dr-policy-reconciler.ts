@@ -1,4 +1,4 @@
-/** Keeps the status of DRPolicies, and the credentials for their vaults. */
+/** Reconciles the status of DRPolicies and the credentials for their vaults. */
 import { type DrPolicyStatus, parseDrPolicy } from "../../api/dr-policy.ts";
 import {
   planDrPolicyStatus,
@@ -22,18 +22,18 @@ export type DrPolicyReconcilerOptions = {
   readonly credentials: Pick<RecoveryCredentials, "keep" | "checkAfterMs">;
   /** Whether this process certainly leads at this moment. */
   readonly isLeader: () => boolean;
-  /** Milliseconds of the epoch, for times in objects. */
+  /** Unix time in milliseconds, for timestamps in objects. */
   readonly nowMs: () => number;
 };
 
 type Written = { readonly status: DrPolicyStatus; readonly atMs: number };
 
 /**
- * This name is queued when leading begins, and then again and again: the last DRPolicy may have been deleted while nobody led, and
- * the certificate for returns belongs to none.
+ * Queued on becoming leader and then periodically: the last DRPolicy may have been deleted while there was no leader,
+ * and the failback certificate belongs to no policy.
  */
 export const NO_POLICY = "";
-/** Each report on a guest asks for a look, and there may be a thousand guests. */
+/** Rate limit: every guest report triggers a reconcile, and there may be a thousand guests. */
 const LOOK_EVERY_MS = 1_000;
 
 export class DrPolicyReconciler {
@@ -46,11 +46,11 @@ export class DrPolicyReconciler {
     this.#options = options;
   }
 
-  /** Returns when to look again. The name of no DRPolicy takes away the credentials that belong to none. */
+  /** Returns the requeue delay. A name without a DRPolicy only removes orphaned credentials. */
   async reconcile(name: string): Promise<number | undefined> {
     const { caches, credentials, nowMs } = this.#options;
     if (!caches.drPolicies.isSynced) {
-      return name === NO_POLICY ? LOOK_EVERY_MS : undefined; // Nobody knows which there are; the first list tells of each.
+      return name === NO_POLICY ? LOOK_EVERY_MS : undefined; // The initial list will queue each policy.
     }
     const now = nowMs();
     const sinceMs = now - (this.#lookedAtMs.get(name) ?? -Infinity);
@@ -68,7 +68,7 @@ export class DrPolicyReconciler {
     return Math.min(credentials.checkAfterMs, (await this.#report(name, own, now)) ?? Infinity);
   }
 
-  /** Returns when something may be written that is known already. */
+  /** Returns the delay of a deferred status write, if any. */
   async #report(name: string, credentials: PolicyCredentials, now: number): Promise<number | undefined> {
     const { caches, isLeader } = this.#options;
     const drPolicy = parseDrPolicy(caches.drPolicies.get(name), `DRPolicy ${name}`);

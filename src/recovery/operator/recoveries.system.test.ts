@@ -1,4 +1,4 @@
-/** The operator's half of a recovery, with a vault over real TLS and an API server that only keeps objects. */
+/** The operator's half of a recovery, with a vault over real TLS and an API server that only stores objects. */
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -89,7 +89,7 @@ async function answerTo(step: RecoveryStep, protectedVm = build(), recoveries = 
   return recoveries.observe(protectedVm)?.answer;
 }
 
-test("the vault is asked at its Service's address, and the Namespace says whose guests may come", async () => {
+test("the vault is queried at its Service's address, and the Namespace lists the allowed sources", async () => {
   put("Service", "twinrun", "twinrun-vault", { spec: { clusterIP: "127.0.0.1" } });
   const annotations = { "twinrun.dev/may-recover": "bank, far:shop," };
   objects.set("Namespace /shop", { apiVersion: "v1", kind: "Namespace", metadata: { name: "shop", annotations } });
@@ -129,7 +129,7 @@ test("the VM is requested as it was at its point", async () => {
   expect(vault.questions.at(-1)?.question).toEqual({ tag: "guestsWanted", name: "shop/web", ...scope });
 });
 
-test("a takeover is told with the name of the person who asked, and remembered", async () => {
+test("a takeover is sent with the requester's name, and cached", async () => {
   const recoveries = open();
   const protectedVm = build({ "twinrun.dev/recovery-asked-by": "ann" });
   const step = {
@@ -152,7 +152,7 @@ test("a takeover is told with the name of the person who asked, and remembered",
   expect(await answerTo({ tag: "askVault", guest: "shop/web" }, protectedVm, recoveries)).toMatchObject({ started });
 });
 
-test("the vault is asked to pin a point, and one that is away is not asked again at once", async () => {
+test("a point is pinned, and an unreachable vault is not retried immediately", async () => {
   const step = { tag: "pinPoint", uid: "1", point: 7 } as const;
   for (const recoveries of [open(), open(1)]) {
     await recoveries.perform(step, build());
@@ -161,7 +161,7 @@ test("the vault is asked to pin a point, and one that is away is not asked again
   expect(vault.questions.at(-1)?.question).toEqual({ tag: "pinWanted", guest: "1", point: 7 });
 });
 
-test("the vault is told the result of a test, and one that is away is known not to have it", async () => {
+test("a test result is sent to the vault, and a failed delivery is recorded", async () => {
   const at = "2026-01-31T08:30:00Z";
   const seen = { point: 7, pointAt: at, at, result: "Passed", message: "it answered", durationSeconds: 9 } as const;
   for (const [recoveries, isKept] of [[open(), true] as const, [open(1), false] as const]) {
@@ -171,7 +171,7 @@ test("the vault is told the result of a test, and one that is away is known not 
   expect(vault.questions.at(-1)?.question).toEqual({ tag: "tested", guest: "1", by: "ProtectedVM shop/web", ...seen });
 });
 
-test("what stands in the way is said with its consequence", async () => {
+test("a blocker is reported with its consequence", async () => {
   const step = {
     tag: "supersedeSource",
     guest: "shop/web",
@@ -221,13 +221,13 @@ test("the network of a test counts as closed only if no other policy opens it", 
   ]);
 });
 
-test("the last whole line of the pod's log says how much of a disk is there", async () => {
+test("progress is read from the last complete line of the pod's log", async () => {
   const recoveries = open();
   await recoveries.perform({ tag: "readFilledBytes", pod: "recovery-web" }, build());
   expect(recoveries.observe(build())?.filledBytes).toEqual(new Map([["recovery-web", 5]]));
 });
 
-test("no return is opened with a certificate that has ended", async () => {
+test("no failback starts with an expired certificate", async () => {
   put("Service", "twinrun", "twinrun-vault", { spec: { clusterIP: "127.0.0.1" } });
   const pki = join(directory, "pki");
   const files = await issueCertificate(pki, { identity: { service: "site", name: "returns" }, days: 1 });

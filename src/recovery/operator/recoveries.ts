@@ -1,6 +1,6 @@
 /**
- * What the operator asks the vault of this site, and does for guests that come back from there (decide/recovery). All that is
- * kept here may be lost at any moment: it is asked for again.
+ * Executes the recovery planner's steps: requests to this site's vault, and operations on volumes and NetworkPolicies.
+ * All state here is a cache that can be rebuilt.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type ProtectedVm } from "../../api/protected-vm.ts";
@@ -51,12 +51,15 @@ const pods = kindOf("v1", "Pod");
 const volumes = kindOf("v1", "PersistentVolume");
 const policies = kindOf("networking.k8s.io/v1", "NetworkPolicy");
 
-/** Longer than a guest needs to stop at its site, and to send what is left. The vault goes on without us, and is asked again. */
+/**
+ * Longer than a guest needs to stop and send its last changes. After a timeout the vault continues, and the request is
+ * repeated.
+ */
 const MOVE_MS_MAX = 120_000;
 /** The longest name that the vault's protocol carries. */
 const NAME_LENGTH_MAX = 253;
 
-/** The vault answers at once how far a return is, and the operator has more to do for the guest. */
+/** Short, because the vault reports failback progress immediately and the operator has other work on the guest. */
 const RETURN_SILENCE_MS = 10_000;
 
 type TellTest = Extract<RecoveryStep, { readonly tag: "tellTest" }>;
@@ -73,7 +76,7 @@ type Known = {
 
 export class Recoveries {
   readonly #options: RecoveriesOptions;
-  /** What is known of each recovery, by the uid of its ProtectedVM. */
+  /** By the uid of the ProtectedVM. */
   readonly #known = new Map<string, Known>();
 
   constructor(options: RecoveriesOptions) {
@@ -165,7 +168,7 @@ export class Recoveries {
     }
   }
 
-  /** What fails becomes part of the status. */
+  /** Errors are returned, for the status. */
   async #ask(step: VaultQuestion, protectedVm: ProtectedVm, known: Known): Promise<VaultAnswer> {
     const { nowMs = Date.now } = this.#options;
     try {
@@ -187,7 +190,7 @@ export class Recoveries {
 
   async #talk(step: VaultQuestion, protectedVm: ProtectedVm, known: Known): Promise<readonly KeptGuest[]> {
     const credentials = await this.#options.openCredentials();
-    // A guest that moves in order has to stop before the vault answers.
+    // In a planned move the vault responds only after the guest has stopped.
     const silenceMs = step.tag === "supersedeSource" && step.isPlanned ? MOVE_MS_MAX : undefined;
     const reader = await VaultReader.open({ target: await this.#findVault(), credentials, silenceMs });
     try {
@@ -202,7 +205,7 @@ export class Recoveries {
     }
   }
 
-  /** What fails becomes part of the status. */
+  /** Errors are returned, for the status. */
   async #askOfReturn(step: ReturnStep, protectedVm: ProtectedVm): Promise<ReturnAnswer> {
     const { openCredentials, nowMs = Date.now } = this.#options;
     const { id, uid: guest, tag: asked } = step;
@@ -232,22 +235,22 @@ export class Recoveries {
     }
   }
 
-  /** The name in the certificate that couriers show to the vault for a return. Throws a sentence with the remedy. */
+  /** The site name in the certificate that couriers present for a failback. Throws an error that includes the fix. */
   async #readOwnSite(): Promise<string> {
     const { cluster, namespace, nowMs = Date.now } = this.#options;
     const secret = await cluster.read<SecretObject>({ kind: kindOf("v1", "Secret"), namespace, name: RETURN_SECRET });
     const judged = judgeCredentials(secret, `${namespace}/${RETURN_SECRET}`, nowMs());
     if (judged.tag === "unusable") {
       const remedy = this.isVaultOurs
-        ? "the operator sees to that within a minute"
-        : "it takes a site's certificate from the vault's authority";
+        ? "the operator fixes that within a minute"
+        : "a site certificate from the vault's CA is required";
       throw new Error(`the nodes cannot send to the vault: ${judged.message}; ${remedy}`);
     }
     const certificate = secret && readCertificate(readSecretText(secret, "tls.crt"));
     return present(certificate?.identity, "usable credentials name their site").name;
   }
 
-  /** A failure is not told: the pod that reads the point meets the same one, and says it. */
+  /** Errors are ignored: the pod that reads the point hits the same one and reports it. */
   async #pin(uid: string, point: number): Promise<RecoveryFacts["pinned"]> {
     const { nowMs = Date.now } = this.#options;
     await this.#tryTo((reader) => reader.pin(uid, point));
@@ -367,7 +370,7 @@ function nameAsker({ metadata: { name, namespace = "", annotations } }: Protecte
   return by.slice(0, NAME_LENGTH_MAX);
 }
 
-/** A vault that knows no returns from a cluster ends the connection without a word. */
+/** A vault that does not support failback from a cluster closes the connection without an error. */
 function sayReturnFailure(error: unknown, wasConnected: boolean): string {
   const isCutOff = wasConnected && !(error instanceof VaultReadFailure);
   return `${messageOf(error)}${isCutOff ? " (if the vault is of an earlier release, upgrade it)" : ""}`;
@@ -376,7 +379,7 @@ function sayReturnFailure(error: unknown, wasConnected: boolean): string {
 function sayFailure({ tag, guest }: VaultQuestion, error: unknown): string {
   const why = messageOf(error);
   return tag === "askVault"
-    ? `the vault of this site does not say which recovery points there are: ${why}`
-    : `the vault was not told that ${guest} runs here from now on. Until it is, the guest is not started, or its former site could ` +
+    ? `cannot list the recovery points at this site's vault: ${why}`
+    : `cannot notify the vault that ${guest} runs here from now on. The VM is not started until then, because its source site could ` +
         `run it, too: ${why}`;
 }

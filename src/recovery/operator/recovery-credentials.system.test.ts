@@ -53,7 +53,7 @@ const judge = (texts: Texts | undefined, afterDays = 0): string => {
   return found.tag === "usable" ? found.tag : `${found.reason}: ${found.message}`;
 };
 
-test("a Secret is usable, or it is said what is wrong with it and nothing of what is in it", () => {
+test("an unusable Secret is explained without revealing its content", () => {
   expect(judge(site)).toBe("usable");
   expect(judge(undefined)).toEqual(textWith("SecretNotFound", "twinrun/far-away", "tls.crt"));
   const wrong: readonly (readonly [Texts, Names])[] = [
@@ -105,18 +105,18 @@ test("the agents' Secret has what is usable of every policy, and nothing of one 
   ]);
   expect(applied).toEqual([entriesOf("east")]);
   secrets.set("west", buildSecret("west", site));
-  await credentials.keep(both); // Not looked at again so soon.
+  await credentials.keep(both); // Not read again this soon.
   nowMs += 5_000;
   await credentials.keep(both);
   nowMs += 30_000;
   await credentials.keep(both); // Nothing has changed.
   expect(applied).toEqual([entriesOf("east"), [...entriesOf("east"), ...entriesOf("west")]]);
-  // Another operator finds a policy less than the one before it.
+  // A new operator finds one policy fewer.
   await new RecoveryCredentials(options).keep([]);
   expect(applied.at(-1)).toEqual([]);
 });
 
-test("at a site with a vault the agents also get the certificate for returns, which is no policy's", async () => {
+test("at a site with a vault the agents also get the failback certificate, which belongs to no policy", async () => {
   const { cluster, applied } = playServer(new Map([["twinrun-return-tls", buildSecret("twinrun-return-tls", site)]]));
   const options = { cluster, namespace: "twinrun", nowMs: Date.now, isLeader: () => true, hasVault: true };
   expect((await new RecoveryCredentials(options).keep([])).size).toBe(0);

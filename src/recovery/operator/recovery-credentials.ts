@@ -1,6 +1,6 @@
 /**
- * The certificates with which this site shows itself to vaults. Each DRPolicy names a Secret that its owner made. What is usable in
- * them is kept in one Secret, which the agents' pods have as files (api/recovery-credentials.ts): agents may read no Secret.
+ * Client certificates for vaults. Each DRPolicy names a user-provided Secret. The usable ones are copied into one
+ * Secret that is mounted into the agents' pods (api/recovery-credentials.ts), because agents may not read Secrets.
  */
 import { CREDENTIAL_ENTRIES, nameCredential, RECOVERY_CREDENTIALS_SECRET } from "../../api/recovery-credentials.ts";
 import { RETURN_SECRET } from "../../api/recovery-return.ts";
@@ -24,7 +24,7 @@ export type RecoveryCredentialsOptions = {
   readonly cluster: Pick<Cluster, "read" | "apply">;
   /** The namespace of the installation, which also holds the Secrets of DRPolicies. */
   readonly namespace: string;
-  /** Whether this site has a vault, through which recovered guests can return. Their certificate is kept like a DRPolicy's. */
+  /** Whether this site has a vault for failbacks. Their certificate is handled like a DRPolicy's. */
   readonly hasVault?: boolean | undefined;
   /** Whether this process certainly leads at this moment. */
   readonly isLeader: () => boolean;
@@ -36,26 +36,26 @@ type PolicyNames = Pick<DrPolicy, "metadata" | "spec">;
 
 /** Secrets are polled at this interval, because nothing reports a change to them. */
 const CHECK_MS = 30_000;
-/** While a Secret is unusable the interval is shorter, because somebody may be mending it at this moment. */
+/** While a Secret is unusable the interval is shorter, because a user may be fixing it. */
 const CHECK_BAD_MS = 5_000;
 
 export class RecoveryCredentials {
   readonly #options: RecoveryCredentialsOptions;
   #last: { readonly wanted: string; readonly atMs: number; readonly found: Found } | undefined;
-  /** What the common Secret holds; undefined before the first look. */
+  /** The content of the shared Secret; undefined before the first read. */
   #kept: string | undefined;
 
   constructor(options: RecoveryCredentialsOptions) {
     this.#options = options;
   }
 
-  /** When to look at the Secrets again. */
+  /** The delay until the next poll of the Secrets. */
   get checkAfterMs(): number {
     const isBad = [...(this.#last?.found.values() ?? [])].some(({ tag }) => tag === "unusable");
     return isBad ? CHECK_BAD_MS : CHECK_MS;
   }
 
-  /** What there is for each DRPolicy, by its name. `policies` are all there are: what belongs to no one is taken away. */
+  /** Returns each DRPolicy's credential status by name. `policies` must be complete: all other entries are removed. */
   async keep(policies: readonly PolicyNames[]): Promise<Found> {
     const { namespace, nowMs } = this.#options;
     const ofPolicies = policies.map(({ metadata, spec }) => ({

@@ -9,7 +9,7 @@ export type VaultFlags = {
   readonly port: number;
   /** The address of a vault elsewhere, which is used instead of the Service. */
   readonly endpoint: { readonly host: string; readonly port: number } | undefined;
-  /** The name of the Secret with the certificate that is shown to the vault. */
+  /** The name of the Secret with the certificate that is presented to the vault. */
   readonly tlsSecret: string;
   /** The image of the pods that fill volumes. */
   readonly image: string;
