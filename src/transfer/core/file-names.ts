@@ -1,9 +1,9 @@
 /**
- * Finds the files that a descriptor or a manifest means. An href is a URI (DSP0243, 7.1), but many writers put the plain name there;
- * and a Mac takes letters such as ü apart in the names of files, but not in texts.
+ * Resolves file references in a descriptor or manifest. An href is a URI (DSP0243, 7.1), but many tools write the plain
+ * name. Names are Unicode-normalized, because macOS decomposes letters such as ü in file names.
  */
 
-/** `name` as it stands in the text of `from`, which lies beside the file. */
+/** `name` is as written in the file `from`, and relative to it. */
 export function findFileNamed<File extends { readonly name: string }>(
   files: readonly File[],
   name: string,

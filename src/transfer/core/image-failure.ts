@@ -1,14 +1,14 @@
-/** Why an image is not taken: what it is, and what its owner can do about it. */
+/** Errors for rejected images. Each message gives the cause and the fix. */
 import { Failure } from "../../lib/failure.ts";
 
 export type ImageFailureCode =
-  /** It is in a form that is not taken. */
+  /** The format is not supported. */
   | "FormatRefused"
-  /** It names other files, whose content would become the guest's. */
+  /** It refers to other files, whose content would leak into the guest. */
   | "RefersToFiles"
   /** It is larger, or becomes larger, than a limit. */
   | "TooLarge"
-  /** It is cut off, damaged or contradicts itself. */
+  /** It is truncated, corrupt or inconsistent. */
   | "Damaged";
 
 export class ImageFailure extends Failure<{ readonly code: ImageFailureCode }> {

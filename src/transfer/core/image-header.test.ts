@@ -63,7 +63,7 @@ function raw(...texts: readonly (readonly [at: number, text: string])[]): Uint8A
   return new Uint8Array(head);
 }
 
-/** A partition table of a PC with one partition of so many sectors, behind the first 2048. */
+/** An MBR with one partition of this many sectors, starting at sector 2048. */
 function partitioned(sectors: number, type = 0x83): Uint8Array {
   const head = raw([510, "\x55\xaa"]);
   const view = new DataView(head.buffer, head.byteOffset);
@@ -85,7 +85,7 @@ function withGuids(lastSector: number): Uint8Array {
 }
 const footer = Uint8Array.from(raw([0, "conectix"]).subarray(0, 512));
 
-describe("taken", () => {
+describe("accepted", () => {
   test.each([
     { what: "a qcow2", given: start(qcow2()), format: "qcow2", bytes: GIB },
     {

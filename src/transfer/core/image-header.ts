@@ -1,8 +1,8 @@
 /**
- * What a disk image says of itself, read here before any other program opens it.
+ * Parses a disk image's header before any other tool opens it.
  *
- * Why not by qemu-img alone: opening an image is enough for it to read whatever file the image names as its backing file or
- * external data file. Here nothing is followed; what names another file is refused, and qemu-img is told the format.
+ * qemu-img reads an image's backing file or external data file as soon as it opens it. This parser follows no
+ * references: it rejects images that have any, and determines the format that is passed to qemu-img.
  */
 import { ImageFailure } from "./image-failure.ts";
 import { VIRTUAL_BYTES_MAX, writeBytes } from "./image-limits.ts";
@@ -15,7 +15,7 @@ export type ImageFormat = (typeof IMAGE_FORMATS)[number];
 
 const SECTOR_BYTES = 512;
 
-/** A raw disk is the first `virtualBytes` of its file; behind them a VHD of fixed size has a footer. */
+/** A raw disk is the first `virtualBytes` of its file; a fixed-size VHD has a footer after them. */
 export type ImageHeader = { readonly format: ImageFormat; readonly virtualBytes: number };
 
 export type ImageStart = {
@@ -25,9 +25,9 @@ export type ImageStart = {
   /** The last sector of the file. */
   readonly tail: Uint8Array;
   readonly fileBytes: number;
-  /** The format that the user names. */
+  /** The format specified by the user. */
   readonly wanted?: ImageFormat | undefined;
-  /** An OVF names the file as a disk, so that it need not begin like one. */
+  /** An OVF declares the file to be a disk, so it needs no signature. */
   readonly isNamedByOvf?: boolean;
   readonly virtualBytesMax?: number | undefined;
 };
@@ -62,7 +62,7 @@ function parseKnown({ name, head, tail, fileBytes, wanted, isNamedByOvf }: Image
   if (fileBytes % SECTOR_BYTES !== 0) {
     throw new ImageFailure(
       "FormatRefused",
-      `it is no image known here: a raw disk has whole sectors of ${SECTOR_BYTES} bytes`,
+      `its format is not recognized: a raw disk has whole sectors of ${SECTOR_BYTES} bytes`,
     ).withSubcode("PartialSector");
   }
   if (hasBytes(tail, 0, "conectix")) {
@@ -88,15 +88,15 @@ export function assertDiskSize(bytes: number, bytesMax = VIRTUAL_BYTES_MAX): voi
 type Foreign = { readonly what: string; readonly at: number; readonly magic: string; readonly remedy: string };
 
 const unpack = "unpack it first";
-const convert = "where you trust it, convert it yourself: qemu-img convert -f FORMAT -O qcow2 FILE NEW.qcow2";
+const convert = "if you trust it, convert it yourself: qemu-img convert -f FORMAT -O qcow2 FILE NEW.qcow2";
 /** Formats that are recognised and refused. */
 const FOREIGN: readonly Foreign[] = [
-  { what: "packed by gzip", at: 0, magic: "\x1f\x8b", remedy: unpack },
-  { what: "packed by xz", at: 0, magic: "\xfd7zXZ\0", remedy: unpack },
-  { what: "packed by zstd", at: 0, magic: "\x28\xb5\x2f\xfd", remedy: unpack },
-  { what: "packed by bzip2", at: 0, magic: "BZh", remedy: unpack },
-  { what: "packed by lz4", at: 0, magic: "\x04\x22\x4d\x18", remedy: unpack },
-  { what: "packed by lzip", at: 0, magic: "LZIP", remedy: unpack },
+  { what: "compressed with gzip", at: 0, magic: "\x1f\x8b", remedy: unpack },
+  { what: "compressed with xz", at: 0, magic: "\xfd7zXZ\0", remedy: unpack },
+  { what: "compressed with zstd", at: 0, magic: "\x28\xb5\x2f\xfd", remedy: unpack },
+  { what: "compressed with bzip2", at: 0, magic: "BZh", remedy: unpack },
+  { what: "compressed with lz4", at: 0, magic: "\x04\x22\x4d\x18", remedy: unpack },
+  { what: "compressed with lzip", at: 0, magic: "LZIP", remedy: unpack },
   { what: "a zip archive", at: 0, magic: "PK\x03\x04", remedy: unpack },
   { what: "a 7z archive", at: 0, magic: "7z\xbc\xaf\x27\x1c", remedy: unpack },
   { what: "a rar archive", at: 0, magic: "Rar!\x1a\x07", remedy: unpack },
@@ -104,12 +104,12 @@ const FOREIGN: readonly Foreign[] = [
     what: "the descriptor of a VMDK in several files",
     at: 0,
     magic: "# Disk DescriptorFile",
-    remedy: "make one file of them where they are: qemu-img convert -f vmdk -O qcow2 FILE NEW.qcow2",
+    remedy: "merge them into one file: qemu-img convert -f vmdk -O qcow2 FILE NEW.qcow2",
   },
   { what: "a VMDK of ESX 2 (COWD)", at: 0, magic: "COWD", remedy: convert },
   { what: "a VDI image", at: 0x40, magic: "\x7f\x10\xda\xbe", remedy: convert },
   { what: "a VHDX image", at: 0, magic: "vhdxfile", remedy: convert },
-  { what: "a VHD image of growing size", at: 0, magic: "conectix", remedy: convert },
+  { what: "a dynamic VHD image", at: 0, magic: "conectix", remedy: convert },
   { what: "a QED image", at: 0, magic: "QED\0", remedy: convert },
   {
     what: "encrypted by LUKS",

@@ -1,16 +1,16 @@
 /**
- * Where the content of a disk is in its image. qcow2 and VMDK are alike in this: a directory names tables, and a table names the
- * clusters of its stretch of the disk. What no table names is zeros.
+ * Two-level block mapping shared by qcow2 and VMDK: a directory points to tables, and each table points to the clusters
+ * of one range of the disk. Unmapped clusters are zeros.
  */
 import { ImageFailure } from "./image-failure.ts";
 
 export type FileRange = { readonly at: number; readonly bytes: number };
 
-/** `bytes` of the disk from `at` on, which stand in the file at `stored`. */
+/** A range of the disk, and its location in the file. */
 export type Extent = FileRange & {
-  /** Where it is packed, the range may reach further than the packed bytes, and beyond the end of the file. */
+  /** For compressed data the range may extend past the compressed bytes, and past the end of the file. */
   readonly stored: FileRange;
-  /** Makes the content of the stored bytes; undefined where they are the content. Throws Damaged. */
+  /** Decompresses the stored bytes; undefined if they are uncompressed. Throws Damaged. */
   readonly unpack?: (stored: Uint8Array) => Uint8Array;
 };
 
@@ -19,7 +19,7 @@ export type ImageLayout = {
   /** How much of the disk a table covers. */
   readonly spanBytes: number;
   readonly tableBytes: number;
-  /** The place of each table in the file; 0 where there is none. */
+  /** Returns each table's file offset; 0 if it is unallocated. */
   parseDirectory(directory: DataView): readonly number[];
   /** The extents of the table that begins at `tableAt` of the disk, as far as they touch the range `wanted` of the disk. */
   parseTable(table: DataView, tableAt: number, wanted: FileRange): readonly Extent[];
@@ -29,9 +29,9 @@ export type ImageLayout = {
 export const DIRECTORY_BYTES_MAX = 32 * 2 ** 20;
 
 export const refuseDamaged = (why: string): ImageFailure =>
-  new ImageFailure("Damaged", `it is cut off or damaged: ${why}; fetch it again, or repair a copy of it`);
+  new ImageFailure("Damaged", `it is truncated or damaged: ${why}; fetch it again, or repair a copy of it`);
 
-/** The entries of a table that touch `wanted`, each with its place in the disk. */
+/** The entries of a table that touch `wanted`, each with its disk offset. */
 export function listEntries(
   tableAt: number,
   count: number,

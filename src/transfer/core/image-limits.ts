@@ -1,4 +1,4 @@
-/** Limits for images from outside. Each is far above what guests need, and far below what does harm. */
+/** Limits for untrusted images. Each is far above what guests need, and far below what is harmful. */
 
 const KIB = 1024;
 const GIB = 2 ** 30;
@@ -6,8 +6,8 @@ const GIB = 2 ** 30;
 /** The largest disk of a guest, unless the user allows more. */
 export const VIRTUAL_BYTES_MAX = 2 * 2 ** 40;
 /**
- * What an image may hold for each byte of its file, and a gibibyte on top. Compressed systems come to about 4; a table that
- * names one compressed cluster a million times comes to thousands.
+ * The maximum ratio of content to file size, with 1 GiB of slack. Compressed OS images reach about 4; a table that
+ * refers to one compressed cluster a million times reaches thousands.
  */
 const EXPANSION_MAX = 64;
 const EXPANSION_FREE_BYTES = GIB;
@@ -26,7 +26,7 @@ export const DISKS_MAX = 8;
 /** How many bytes are read from the start of a file to find out its format. */
 export const HEAD_BYTES = 64 * KIB;
 
-/** Whether the content is larger than a file of this size can hold by honest means. */
+/** Detects a decompression bomb. */
 export const isBomb = (fileBytes: number, contentBytes: number): boolean =>
   contentBytes > fileBytes * EXPANSION_MAX + EXPANSION_FREE_BYTES;
 

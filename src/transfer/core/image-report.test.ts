@@ -12,7 +12,7 @@ const info = {
   "format-specific": { type: "qcow2", data: { corrupt: false } },
 };
 
-test("what agrees with the header is taken", () => {
+test("a report that matches the header is accepted", () => {
   expect(() => {
     assertReport(info, header);
   }).not.toThrow();
@@ -36,7 +36,7 @@ test.each<{ what: string; change: object; says: Names }>([
   }).toThrow(failureWith(says));
 });
 
-test("nothing comes to more than its file can hold by honest means", () => {
+test("a decompression bomb is refused", () => {
   expect(parseContentBytes({ required: 2 ** 30 }, 1000)).toBe(2 ** 30);
   expect(() => parseContentBytes({ required: 2 ** 40 }, 400_000)).toThrow(failureWith("TooLarge", "1 TiB", "391 KiB"));
   expect(() => parseContentBytes({}, 1)).toThrow(failureWith("Damaged/UnknownSize"));
@@ -64,7 +64,7 @@ test.each([
   expect(parseManifest(line)).toMatchObject([{ name: "web (1).ovf", digest: { algorithm } }]);
 });
 
-test("sizes for people", () => {
+test("human-readable sizes", () => {
   expect([0, 1000, 1536, 2 ** 20, 1.5 * 2 ** 30, 2 ** 41, 2 ** 63].map(writeBytes)).toEqual([
     ...["0 B", "1000 B", "1.5 KiB", "1 MiB", "1.5 GiB", "2 TiB", "8 EiB"],
   ]);

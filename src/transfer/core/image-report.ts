@@ -5,15 +5,15 @@ import { ImageFailure } from "./image-failure.ts";
 import { isBomb, writeBytes } from "./image-limits.ts";
 
 /**
- * Throws an {@link ImageFailure} when `info` (of `qemu-img info --output=json`) is not about the image that was looked at.
- * `filename` is how qemu-img was told to open it: nothing else may be open below.
+ * Throws an {@link ImageFailure} if `info` (from `qemu-img info --output=json`) contradicts the header or refers to
+ * other files.
  */
 export function assertReport(info: unknown, header: ImageHeader): void {
   const format = readText(info, "format");
   if (!isJson(info) || format !== header.format) {
     throw new ImageFailure(
       "Damaged",
-      `qemu-img takes it for ${format ?? "nothing it knows"}, its header says ${header.format}`,
+      `qemu-img detects ${format ?? "an unknown format"}, but its header says ${header.format}`,
     ).withSubcode("FormatMismatch");
   }
   const names = ["backing-filename", "full-backing-filename"].filter((name) => info[name] !== undefined);
@@ -21,7 +21,7 @@ export function assertReport(info: unknown, header: ImageHeader): void {
   if (names.length > 0 || data["data-file"] !== undefined) {
     throw new ImageFailure(
       "RefersToFiles",
-      "qemu-img finds another file that it names, which its header hid; do not use it",
+      "qemu-img finds a reference to another file, which its header hid; do not use it",
     ).withSubcode("HiddenFile");
   }
   const size = readPath(info, "virtual-size");
@@ -45,28 +45,28 @@ function assertWhole(info: Json, data: Json): void {
   if (readObjects(data, "extents").length > 1) {
     throw new ImageFailure(
       "RefersToFiles",
-      "it is in several parts; make one file of it: qemu-img convert -O qcow2",
+      "it is in several parts; merge them into one file: qemu-img convert -O qcow2",
     ).withSubcode("Extents");
   }
 }
 
-/** The content of an image in bytes, from `qemu-img measure --output=json -O qcow2`. Throws TooLarge if it cannot be true. */
+/** The content of an image in bytes, from `qemu-img measure --output=json -O qcow2`. Throws TooLarge if it is implausible. */
 export function parseContentBytes(measure: unknown, fileBytes: number): number {
   const bytes = readPath(measure, "required");
   if (typeof bytes !== "number" || !(bytes >= 0)) {
-    throw new ImageFailure("Damaged", "qemu-img cannot tell how much is in it").withSubcode("UnknownSize");
+    throw new ImageFailure("Damaged", "qemu-img cannot measure its content").withSubcode("UnknownSize");
   }
   assertHonest(fileBytes, bytes);
   return bytes;
 }
 
-/** Throws TooLarge if a file of `fileBytes` cannot honestly hold `bytes` of content. */
+/** Throws TooLarge if `bytes` of content is implausible for a file of `fileBytes`. */
 export function assertHonest(fileBytes: number, bytes: number): void {
   if (isBomb(fileBytes, bytes)) {
     throw new ImageFailure(
       "TooLarge",
-      `${writeBytes(bytes)} would come out of a file of ${writeBytes(fileBytes)}: no honest image is packed like that; ` +
-        "if this one is, write it as raw where you trust it and import that",
+      `${writeBytes(bytes)} would come out of a file of ${writeBytes(fileBytes)}: this looks like a decompression bomb; ` +
+        "if you trust the image, convert it to raw and import that",
     );
   }
 }

@@ -13,7 +13,7 @@ test.each([
   { form: "fixed codes", options: { strategy: constants.Z_FIXED } },
   { form: "its own codes", options: { level: 9 } },
   { form: "many small blocks", options: { memLevel: 1 } },
-])("what zlib packs with $form comes out again, whatever follows it", ({ options }) => {
+])("zlib's output with $form is decompressed, whatever follows it", ({ options }) => {
   const packed = deflateRawSync(text, options);
   for (const after of [0, 300]) {
     const target = Buffer.alloc(text.length);
@@ -39,7 +39,7 @@ test("a zlib stream may be followed by padding, but must be complete and not gzi
   }
 });
 
-test("with any bit turned, it is refused as damaged or gives what zlib gives", () => {
+test("with any bit flipped, it is refused as damaged or gives what zlib gives", () => {
   const good = deflateRawSync(noise(600, 5));
   for (let bit = 0; bit < good.length * 8; bit += 1) {
     const packed = Buffer.from(good);

@@ -1,8 +1,8 @@
 /**
- * Unpacks deflate (RFC 1951) and zlib (RFC 1950) into a buffer of a given size.
+ * Decompresses deflate (RFC 1951) and zlib (RFC 1950) into a buffer of a given size.
  *
- * Why not a browser's DecompressionStream: it fails on bytes after the end of the data, and qcow2 tells only roughly where a packed
- * cluster ends. It also has no limit for what comes out.
+ * DecompressionStream is unsuitable: it fails on trailing bytes, and qcow2 records only roughly where a compressed
+ * cluster ends. It also has no output limit.
  */
 import { Inflate } from "pako";
 import { ImageFailure } from "./image-failure.ts";
@@ -10,7 +10,7 @@ import { ImageFailure } from "./image-failure.ts";
 const damaged = (): ImageFailure =>
   new ImageFailure(
     "Damaged",
-    "it is cut off or damaged: a compressed part cannot be unpacked; fetch it again, or repair a copy of it",
+    "it is truncated or damaged: a compressed part cannot be unpacked; fetch it again, or repair a copy of it",
   ).withSubcode("BadCompression");
 
 /** Returns how many bytes of `target` are filled. Throws Damaged, also if `target` is too small. */

@@ -1,6 +1,6 @@
 /**
- * The manifest of an OVA (DSP0243, 9.1): `SHA256(NAME)= HEX`, a line a file. OpenSSL 3 calls the same sum SHA2-256, and those who
- * write it with sha256sum have `HEX  NAME`.
+ * Parses an OVA manifest (DSP0243, 9.1): one line `SHA256(NAME)= HEX` per file. Also accepts OpenSSL 3's SHA2-256, and
+ * sha256sum's `HEX  NAME`.
  */
 import { ImageFailure } from "./image-failure.ts";
 

@@ -1,4 +1,4 @@
-/** An OVA: an OVF descriptor, a manifest and a stream-optimised VMDK a disk, in a tar. */
+/** OVA writer: a tar of an OVF descriptor, a manifest and one stream-optimized VMDK per disk. */
 import { sha256 } from "../../lib/sha.ts";
 import { encodeOvf, type OvfSpec } from "./ovf-writer.ts";
 import { TAR_BLOCK_BYTES } from "./tar-index.ts";
@@ -13,7 +13,7 @@ export type OvaDisk<Content> = {
   readonly sum: string;
 };
 
-/** The parts of the file, in order. The standard wants the descriptor first and the manifest after it. */
+/** The parts of the file, in order. The standard requires the descriptor first and the manifest after it. */
 export function listOvaParts<Content>(
   machine: OvaMachine,
   given: readonly OvaDisk<Content>[],

@@ -24,7 +24,7 @@ export class OvfElement {
     return this.children.filter((child) => child.name === name);
   }
 
-  /** All elements of this name below this one, however deep: without recursion, for depth is the writer's choice. */
+  /** Lists all descendants of this name. Iterative, because the depth is untrusted. */
   listAll(name: string): readonly OvfElement[] {
     const found: OvfElement[] = [];
     const open = this.children.toReversed();

@@ -1,4 +1,4 @@
-/** What the machine of an OVF has beside processors, memory, disks and cards, and a system in it may depend on. */
+/** Detects OVF features beyond CPUs, memory, disks and NICs that the guest OS may depend on. */
 import { type OvfElement } from "./ovf-element.ts";
 
 export type OvfExtra =
@@ -13,7 +13,7 @@ export type OvfExtra =
 const ETHERNET = "10";
 const CD_DRIVES = ["15", "16"];
 
-/** `items` are the parts of `machine` in the chosen configuration. Properties may stand around the machine, in its vApp. */
+/** `items` is the hardware of `machine` in the chosen configuration. Properties may also be in the enclosing vApp. */
 export function listExtras(
   envelope: OvfElement,
   machine: OvfElement,

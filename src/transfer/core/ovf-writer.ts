@@ -1,8 +1,8 @@
 /**
- * An OVF descriptor (DSP0243 1.1) of one machine, as everybody reads it.
+ * Writes a portable OVF descriptor (DSP0243 1.1) for one VM.
  *
- * The disks are on an LSI Logic SCSI adapter, the one that both VMware and VirtualBox know by the name `lsilogic`: vSphere refuses
- * SATA as others write it.
+ * The disks are on an LSI Logic SCSI adapter, which both VMware and VirtualBox know as `lsilogic`. vSphere rejects SATA
+ * as other tools write it.
  */
 import { escapeXml } from "../../lib/xml-document.ts";
 
@@ -17,13 +17,13 @@ export type OvfSpec = {
 
 const VMDK_FORMAT = "http://www.vmware.com/interfaces/specifications/vmdk.html#streamOptimized";
 const MIB = 2 ** 20;
-/** ESXi 6.5 and later; older families have no UEFI or fewer processors. */
+/** ESXi 6.5 and later; older families have no UEFI or fewer CPUs. */
 const HARDWARE_FAMILY = "vmx-13";
 const FIRST_ADAPTER_ID = 3;
 const ADAPTER_DISKS_MAX = 15;
 /** vSphere starts no machine whose memory is not a multiple of this. */
 const MEMORY_STEP_MIB = 4;
-/** At this address of a SCSI bus is the adapter itself. */
+/** The SCSI address of the adapter itself. */
 const ADAPTER_ADDRESS = 7;
 
 export function encodeOvf({ name, cores, memoryBytes, isEfi, networks, disks }: OvfSpec): string {
@@ -97,7 +97,7 @@ function encodeDiskItem(index: number): (id: number) => string {
   );
 }
 
-/** Fields in the order of their names, as the schema wants them; `rest` has what is not common to all. */
+/** Sorts the fields by name, as the schema requires. `rest` has the type-specific ones. */
 function encodeItem(type: number, name: string, rest: string): (id: number) => string {
   const fields = (id: number): Readonly<Record<string, string>> => ({
     ElementName: `<rasd:ElementName>${name}</rasd:ElementName>`,

@@ -22,7 +22,7 @@ const VMWARE = `<?xml version="1.0" encoding="UTF-8"?>
       <vmw:Config ovf:required="false" vmw:key="firmware" vmw:value="efi"/>
     </VirtualHardwareSection></VirtualSystem></Envelope>`;
 
-test("what VMware writes", () => {
+test("a VMware descriptor", () => {
   expect(parseOvf(VMWARE)).toEqual({
     name: "Web Server 01",
     cores: 4,
@@ -66,7 +66,7 @@ describe("the firmware", () => {
   });
 });
 
-describe("sizes to choose from", () => {
+describe("deployment configurations", () => {
   const named = (name: string): string => ` ovf:configuration="${name}"`;
   const items = [
     item(3, id(1) + quantity(1), named("tiny")),
@@ -106,14 +106,14 @@ describe("sizes to choose from", () => {
     expect([parseOvf(text, "tiny").disks.length, parseOvf(text).disks.length]).toEqual([1, 3]);
   });
 
-  test("one that is not there is refused with those that are", () => {
+  test("an unknown one is refused with a list of the valid ones", () => {
     expect(() => parseOvf(offer(""), "huge")).toThrow(
       failureWith("FormatRefused/UnknownConfiguration", "tiny, usual, large", "huge"),
     );
     expect(() => parseOvf(VMWARE, "huge")).toThrow(failureWith("FormatRefused/UnknownConfiguration"));
   });
 
-  test("[ovf-bounds] a bound is no size, nor is a part of a size that is not offered", () => {
+  test("[ovf-bounds] range bounds and items of unknown configurations are ignored", () => {
     const bounds =
       item(3, quantity(1), ' ovf:bound="min"') + item(3, quantity(2), named("other")) + item(3, quantity(4));
     expect(parseOvf(withItems(bounds)).cores).toBe(4);
@@ -163,7 +163,7 @@ test("[ovf-blank-disk] a disk without a file is an empty one", () => {
   );
 });
 
-test("the size of an empty disk may stand in a property, and differ between configurations", () => {
+test("the size of an empty disk may come from a property, and differ between configurations", () => {
   const disk = '<Disk ovf:diskId="data" ovf:capacity="${size}" ovf:capacityAllocationUnits="byte * 2^30"/>';
   const sizes = '<Configuration ovf:id="tiny"/><Configuration ovf:id="large"/>';
   const property =
@@ -225,7 +225,7 @@ test("[ovf-no-name] a machine without a name is called by its id, as in each exp
   expect(parseOvf(VMWARE.replace("<Name>Web Server 01</Name>", "")).name).toBe("web");
 });
 
-test("what is written here is read here", () => {
+test("an exported descriptor can be parsed", () => {
   const disks = ["a.vmdk", "b & c.vmdk"].map((file) => ({ file, fileBytes: 10, virtualBytes: 2 ** 30 }));
   const wish = { name: "web", cores: 3, memoryBytes: 2 ** 30, isEfi: false, networks: ["lan", "pod"], disks };
   expect(parseOvf(encodeOvf(wish))).toMatchObject({
@@ -238,7 +238,7 @@ test("what is written here is read here", () => {
   });
 });
 
-test("[ovf-export-scsi] what is written here has its disks where vSphere takes them: on LSI Logic SCSI, whose address 7 is the adapter's", () => {
+test("[ovf-export-scsi] exported disks are on LSI Logic SCSI for vSphere, and skip the adapter's address 7", () => {
   const disks = Array.from({ length: 8 }, (_, at) => ({ file: `${at}.vmdk`, fileBytes: 10, virtualBytes: 2 ** 30 }));
   const text = encodeOvf({ name: "web", cores: 1, memoryBytes: 2 ** 30, isEfi: true, networks: [], disks });
   const controller = /<Item>(?:(?!<\/Item>).)*<rasd:ResourceType>6<.*?<\/Item>/.exec(text)?.[0];
@@ -249,7 +249,7 @@ test("[ovf-export-scsi] what is written here has its disks where vSphere takes t
   expect(text).toContain("<vssd:VirtualSystemType>vmx-13</vssd:VirtualSystemType>");
 });
 
-test("what is written here has a further SCSI adapter for each 15 disks, for a bus has 16 addresses", () => {
+test("an export has one SCSI adapter per 15 disks, because a bus has 16 addresses", () => {
   const disks = Array.from({ length: 17 }, (_, at) => ({ file: `${at}.vmdk`, fileBytes: 10, virtualBytes: 2 ** 30 }));
   const text = encodeOvf({ name: "web", cores: 1, memoryBytes: 2 ** 30, isEfi: false, networks: [], disks });
   const adapters = [...text.matchAll(/<rasd:Address>(\d+)<.*?<rasd:InstanceID>(\d+)<.*lsilogic/g)];
@@ -262,7 +262,7 @@ test("what is written here has a further SCSI adapter for each 15 disks, for a b
   ]);
 });
 
-test("what is written here has memory in steps of 4 MiB, for vSphere starts no other machine", () => {
+test("exported memory is a multiple of 4 MiB, as vSphere requires", () => {
   const disks = [{ file: "a.vmdk", fileBytes: 10, virtualBytes: 2 ** 30 }];
   const text = encodeOvf({ name: "web", cores: 1, memoryBytes: 1e9, isEfi: false, networks: [], disks });
   expect(parseOvf(text).memoryBytes).toBe(956 * 2 ** 20);

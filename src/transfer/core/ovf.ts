@@ -1,6 +1,6 @@
 /**
- * What an OVF descriptor (DSP0243) says of a machine, as VMware, VirtualBox and those who write like them have it. The rest of it
- * (products, licences, start order) has no meaning here and is passed over.
+ * Parser for OVF descriptors (DSP0243) from VMware, VirtualBox and compatible tools. Products, licenses and start order
+ * are ignored.
  */
 import { parseXml, XmlFailure } from "../../lib/xml-document.ts";
 import { ImageFailure } from "./image-failure.ts";
@@ -8,7 +8,7 @@ import { DISKS_MAX, OVF_BYTES_MAX, OVF_ELEMENTS_MAX, writeBytes } from "./image-
 import { OvfElement } from "./ovf-element.ts";
 import { listExtras, type OvfExtra } from "./ovf-extras.ts";
 
-/** What the disks are attached to. KubeVirt has SATA and virtio-scsi, but neither IDE nor the SCSI adapters of others. */
+/** The disk controller. KubeVirt has SATA and virtio-scsi, but no IDE or other SCSI adapters. */
 export type DiskController = "sata" | "virtio-scsi" | "another";
 
 export type OvfDisk =
@@ -25,17 +25,17 @@ export type OvfMachine = {
   readonly isWindows: boolean;
   /** The controller of the first disk; undefined where the OVF does not say. */
   readonly diskController: DiskController | undefined;
-  /** The names that the OVF gives to the networks of the cards, in the order of the cards. */
+  /** The OVF's network name for each NIC, in order. */
   readonly networks: readonly string[];
   readonly disks: readonly OvfDisk[];
   readonly extras: readonly OvfExtra[];
-  /** The sizes that the OVF offers, and the one that is read here; undefined where there is nothing to choose. */
+  /** The deployment configurations and the selected one; undefined if the OVF has none. */
   readonly configuration: { readonly chosen: string; readonly all: readonly string[] } | undefined;
 };
 
 const RESOURCE = { processor: "3", memory: "4", ethernet: "10", disk: "17", otherStorage: "20" } as const;
 
-/** `configuration` is the size that the user wants, by its id. Throws an {@link ImageFailure} that names what is wrong. */
+/** `configuration` is the id of the requested deployment configuration. Throws an {@link ImageFailure}. */
 export function parseOvf(text: string, configuration?: string): OvfMachine {
   if (text.length > OVF_BYTES_MAX) {
     throw new ImageFailure("TooLarge", `the OVF is longer than ${writeBytes(OVF_BYTES_MAX)}`);
@@ -91,20 +91,20 @@ function findMachine(envelope: OvfElement): OvfElement {
     const names = machines.map((each) => each.readText("Name") ?? each.attribute("id") ?? "one without a name");
     throw new ImageFailure(
       "FormatRefused",
-      `the OVF describes ${machines.length} machines (${names.join(", ").slice(0, 200)}), and one is taken: export the one you ` +
+      `the OVF describes ${machines.length} machines (${names.join(", ").slice(0, 200)}), but only one is supported: export the one you ` +
         "want by itself, or unpack the archive and import its disks",
     );
   }
   if (envelope.list("Content").length > 0) {
     throw new ImageFailure(
       "FormatRefused",
-      "it is OVF 0.9, and 1.0 and later are taken: convert it with VMware's ovftool OLD.ovf NEW.ova",
+      "it is OVF 0.9, but 1.0 or later is required: convert it with VMware's ovftool OLD.ovf NEW.ova",
     );
   }
   throw new ImageFailure("FormatRefused", "the OVF describes no machine").withSubcode("NoMachine");
 }
 
-/** The size that the user wants, else the one that is marked as default, else the first. */
+/** Selects the requested configuration, else the default, else the first. */
 function chooseConfiguration(envelope: OvfElement, wanted: string | undefined): OvfMachine["configuration"] {
   const offered = envelope.list("DeploymentOptionSection").flatMap((section) => section.list("Configuration"));
   const all = offered.map((each) => each.attribute("id") ?? "");
@@ -120,8 +120,8 @@ function chooseConfiguration(envelope: OvfElement, wanted: string | undefined): 
 }
 
 /**
- * The parts of the machine in one configuration. Those that are named for it stand in place of general ones with the same id; and
- * bounds say only between what a size may be chosen.
+ * Lists the hardware items of one configuration. Its own items override general ones with the same id. Range bounds are
+ * skipped.
  */
 function listItems(hardware: OvfElement | undefined, configuration: string | undefined): readonly OvfElement[] {
   const items = (hardware?.children ?? [])
@@ -160,7 +160,7 @@ function listDisks(
   configuration: string | undefined,
 ): readonly OvfDisk[] {
   if (items.length === 0 || items.length > DISKS_MAX) {
-    throw new ImageFailure("FormatRefused", `the OVF's machine has ${items.length} disks; 1 to ${DISKS_MAX} are taken`);
+    throw new ImageFailure("FormatRefused", `the OVF's VM has ${items.length} disks; 1 to ${DISKS_MAX} are supported`);
   }
   return items.map((item) => findDisk(envelope, item.readText("HostResource") ?? "", configuration));
 }
@@ -193,7 +193,7 @@ function findDiskFile(envelope: OvfElement, fileId: string, resource: string): O
   if (file === undefined || href === undefined) {
     throw new ImageFailure(
       "Damaged",
-      `the OVF's machine has a disk ${JSON.stringify(resource.slice(0, 80))} without a file`,
+      `the OVF's VM has a disk ${JSON.stringify(resource.slice(0, 80))} without a file`,
     ).withSubcode("NoDiskFile");
   }
   assertPlainFile(file, href);
@@ -205,14 +205,11 @@ function assertPlainFile(file: OvfElement, href: string): void {
   const remedy = "and import that, with --name and --memory";
   if (packing !== "" && packing !== "identity") {
     const command = packing === "gzip" ? `tar xOf FILE.ova '${href}' | gunzip > disk` : "unpack it from the archive";
-    throw new ImageFailure(
-      "FormatRefused",
-      `${href} is packed (${packing}): make a plain disk of it (${command}) ${remedy}`,
-    );
+    throw new ImageFailure("FormatRefused", `${href} is compressed (${packing}): decompress it (${command}) ${remedy}`);
   }
   if (file.attribute("chunkSize") !== undefined) {
     const command = `tar xf FILE.ova; cat '${href}'.* > disk`;
-    throw new ImageFailure("FormatRefused", `${href} is in pieces: make one disk of them (${command}) ${remedy}`);
+    throw new ImageFailure("FormatRefused", `${href} is split into chunks: join them (${command}) ${remedy}`);
   }
 }
 
@@ -236,7 +233,7 @@ function readCapacity(envelope: OvfElement, disk: OvfElement, configuration: str
   return capacity * unit;
 }
 
-/** The value that a property has unless the user is asked: that for the configuration, else the general one. */
+/** Reads a property's default value: that of the configuration, else the general one. */
 function readProperty(envelope: OvfElement, key: string, configuration: string | undefined): string | undefined {
   const property = envelope.listAll("Property").find((each) => each.attribute("key") === key);
   const chosen = property?.list("Value").find((value) => isNamedFor(value, configuration));
@@ -284,7 +281,7 @@ const isEfiOfVirtualBox = (machine: OvfElement): boolean =>
     .flatMap((own) => own.listAll("Firmware"))
     .some((firmware) => /^efi/i.test(firmware.attribute("type") ?? ""));
 
-/** VMware names the system in an attribute, VirtualBox in an element, and both in words. */
+/** VMware names the OS in an attribute, VirtualBox in an element, and both in a description. */
 const isWindows = (machine: OvfElement): boolean =>
   machine
     .list("OperatingSystemSection")

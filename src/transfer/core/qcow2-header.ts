@@ -11,21 +11,21 @@ const EXTENSION_EXTERNAL_DATA = 0x44415441;
 export function parseQcow2Header(head: Uint8Array): number {
   const header = new DataView(head.buffer, head.byteOffset, head.byteLength);
   if (head.length < HEADER_V2_BYTES) {
-    throw new ImageFailure("Damaged", "it is cut off within its header; fetch it again").withSubcode("Truncated");
+    throw new ImageFailure("Damaged", "it is truncated within its header; fetch it again").withSubcode("Truncated");
   }
   const version = header.getUint32(4);
   if (version !== 2 && version !== 3) {
-    const remedy = "convert it where you trust it: qemu-img convert -f qcow -O qcow2 FILE NEW.qcow2";
+    const remedy = "convert it if you trust it: qemu-img convert -f qcow -O qcow2 FILE NEW.qcow2";
     throw new ImageFailure(
       "FormatRefused",
-      `it is version ${version} of qcow, and 2 and 3 are taken; ${remedy}`,
+      `it is version ${version} of qcow, but only 2 and 3 are supported; ${remedy}`,
     ).withSubcode("Version");
   }
   if (header.getBigUint64(8) !== 0n) {
     throw new ImageFailure(
       "RefersToFiles",
-      "it has a backing file, and only part of the disk is in this one; make one of the chain where both are, and where you " +
-        "trust them: qemu-img convert -f qcow2 -O qcow2 FILE NEW.qcow2",
+      "it has a backing file, and only part of the disk is in this one; flatten the chain, if you " +
+        "trust all its files: qemu-img convert -f qcow2 -O qcow2 FILE NEW.qcow2",
     ).withSubcode("BackingFile");
   }
   if (header.getUint32(32) !== 0) {
@@ -41,7 +41,7 @@ export function parseQcow2Header(head: Uint8Array): number {
   if (clusterBits < 9 || clusterBits > 21) {
     throw new ImageFailure(
       "Damaged",
-      `its clusters have 2^${clusterBits} bytes, and qcow2 knows 2^9 to 2^21`,
+      `its clusters have 2^${clusterBits} bytes, but qcow2 allows 2^9 to 2^21`,
     ).withSubcode("ClusterSize");
   }
   return Number(header.getBigUint64(24));
@@ -49,28 +49,28 @@ export function parseQcow2Header(head: Uint8Array): number {
 
 function assertFeatures(header: DataView): void {
   if (header.byteLength < HEADER_V3_BYTES) {
-    throw new ImageFailure("Damaged", "it is cut off within its header; fetch it again").withSubcode("Truncated");
+    throw new ImageFailure("Damaged", "it is truncated within its header; fetch it again").withSubcode("Truncated");
   }
   const features = header.getBigUint64(72);
   if ((features & INCOMPATIBLE.externalData) !== 0n || hasExternalDataName(header)) {
     throw new ImageFailure(
       "RefersToFiles",
-      "its content is in another file (external data file); make one of them where you trust both: " +
+      "its content is in another file (external data file); merge them, if you trust both: " +
         "qemu-img convert -f qcow2 -O qcow2 FILE NEW.qcow2",
     ).withSubcode("DataFile");
   }
   if ((features & (INCOMPATIBLE.dirty | INCOMPATIBLE.corrupt)) !== 0n) {
     throw new ImageFailure(
       "Damaged",
-      "it was not closed in order; repair a copy of it: qemu-img check -f qcow2 -r all COPY",
+      "it was not closed cleanly; repair a copy of it: qemu-img check -f qcow2 -r all COPY",
     ).withSubcode("Dirty");
   }
   if ((features & ~KNOWN) !== 0n) {
-    throw new ImageFailure("FormatRefused", "it needs a feature of qcow2 that is not known here; write it as raw");
+    throw new ImageFailure("FormatRefused", "it needs an unsupported qcow2 feature; convert it to raw");
   }
 }
 
-/** The name may stand there although the bit that makes it count does not. */
+/** The extension may be present even if its feature bit is not set. */
 function hasExternalDataName(header: DataView): boolean {
   for (let at = header.getUint32(100); at + 8 <= header.byteLength;) {
     const type = header.getUint32(at);

@@ -1,4 +1,4 @@
-/** The tables of a qcow2 file (docs/interop/qcow2.txt of QEMU), whose header qcow2-header.ts has taken. */
+/** Parses the L1 and L2 tables of a qcow2 file (QEMU's docs/interop/qcow2.txt) that qcow2-header.ts has accepted. */
 import { ImageFailure } from "./image-failure.ts";
 import { DIRECTORY_BYTES_MAX, type Extent, type ImageLayout, listEntries, refuseDamaged } from "./image-layout.ts";
 import { inflate } from "./inflate.ts";
@@ -30,7 +30,7 @@ export function parseQcow2Layout(head: Uint8Array, virtualBytes: number): ImageL
   const count = clusterBytes / entryBytes;
   const tables = Math.ceil(virtualBytes / (count * clusterBytes));
   if (tables > header.getUint32(36) || 8 * tables > DIRECTORY_BYTES_MAX) {
-    throw refuseDamaged("its first table does not fit the size of its disk");
+    throw refuseDamaged("its L1 table does not fit the size of its disk");
   }
   return {
     directory: { at: parseOffset(header.getBigUint64(40), 0n, geometry), bytes: 8 * tables },
@@ -55,7 +55,7 @@ export function parseQcow2Layout(head: Uint8Array, virtualBytes: number): ImageL
 function parseOffset(entry: bigint, flags: bigint, { clusterBytes }: Geometry): number {
   const offset = Number(entry & OFFSET);
   if ((entry & ~(OFFSET | flags)) !== 0n || offset % clusterBytes !== 0) {
-    throw refuseDamaged("a table names a place where no cluster can begin");
+    throw refuseDamaged("a table has an invalid cluster offset");
   }
   return offset;
 }
@@ -75,7 +75,7 @@ function parseSubclusters(entry: bigint, bitmap: bigint, at: number, geometry: G
   const fileAt = parseOffset(entry, COPIED | ZEROS, geometry);
   const [present, zeros] = [Number(bitmap & 0xffff_ffffn), Number(bitmap >> 32n)];
   if ((present & zeros) !== 0 || (fileAt === 0 && present !== 0)) {
-    throw refuseDamaged("a table contradicts itself about the parts of a cluster");
+    throw refuseDamaged("a table has an inconsistent subcluster bitmap");
   }
   const bytes = geometry.clusterBytes / SUBCLUSTERS;
   return Array.from({ length: present === 0 ? 0 : SUBCLUSTERS }, (_, part) => part)

@@ -1,6 +1,6 @@
 /**
- * The start of a qcow2 file (version 3) whose content follows it: the header, and all tables. So the content need not be moved or
- * read again once it has been stored.
+ * Encodes the header and all tables of a qcow2 file (version 3). The data clusters follow, so they need not be moved or
+ * read again.
  */
 
 /** The size of a cluster of the qcow2 files, and of a grain of the VMDKs, that are written here. */
@@ -9,13 +9,13 @@ const TABLE_ENTRIES = WRITTEN_CLUSTER_BYTES / 8;
 const COUNTS_PER_CLUSTER = WRITTEN_CLUSTER_BYTES / 2;
 const COPIED = 1n << 63n;
 
-/** `present` has the numbers of the disk's clusters that follow in the file, whole and in rising order. */
+/** `present` lists the clusters that follow in the file, in ascending order. */
 export function encodeQcow2Start(virtualBytes: number, present: readonly number[]): Uint8Array {
   const tables = [...new Set(present.map((cluster) => Math.floor(cluster / TABLE_ENTRIES)))];
   const directoryEntries = Math.ceil(virtualBytes / WRITTEN_CLUSTER_BYTES / TABLE_ENTRIES);
   const countTableAt = 1 + Math.ceil(directoryEntries / TABLE_ENTRIES);
   const others = countTableAt + tables.length + present.length;
-  // The clusters that count the uses of all clusters have to count themselves, too.
+  // The refcount blocks must also cover themselves.
   let counts = 0;
   while (counts * COUNTS_PER_CLUSTER < others + counts + Math.ceil(counts / TABLE_ENTRIES)) {
     counts += 1;
@@ -36,7 +36,7 @@ export function encodeQcow2Start(virtualBytes: number, present: readonly number[
   start.setBigUint64(40, offsetOf(1));
   start.setBigUint64(48, offsetOf(countTableAt));
   start.setUint32(56, countsAt - countTableAt);
-  start.setUint32(96, 4); // A count has 2^4 bits.
+  start.setUint32(96, 4); // A refcount has 2^4 bits.
   start.setUint32(100, 104); // The length of the header.
   for (let index = 0; index < counts; index += 1) {
     putEntry(countTableAt, index, offsetOf(countsAt + index));

@@ -1,6 +1,5 @@
 /**
- * Tells a raw disk from any other file. A raw disk has no header of its own, so it is known by what systems write at its start: a
- * partition table or a file system.
+ * Raw disk detection. A raw disk has no header, so it is recognized by the signature of a partition table or file system.
  */
 import { ImageFailure } from "./image-failure.ts";
 import { writeBytes } from "./image-limits.ts";
@@ -38,15 +37,15 @@ export function assertRawDisk(head: Uint8Array, fileBytes: number, name: string)
   if (!isEmpty && !SIGNATURES.some(({ at, magic }) => hasBytes(head, at, magic))) {
     throw new ImageFailure(
       "FormatRefused",
-      "it is no image known here, and does not begin like a disk; if it is a raw disk all the same, add --format raw",
+      "its format is not recognized, and it does not begin like a disk; if it is a raw disk, add --format raw",
     ).withSubcode("NoSignature");
   }
   const end = Math.max(0, ...listPartitionEnds(head)) * SECTOR_BYTES;
   if (end > fileBytes) {
     throw new ImageFailure(
       "Damaged",
-      `its partitions reach to ${writeBytes(end)}, and the file has ${writeBytes(fileBytes)}: it is cut off, or one of several ` +
-        "parts; fetch or join it whole, or add --format raw if it is meant to be so",
+      `its partitions reach to ${writeBytes(end)}, and the file has ${writeBytes(fileBytes)}: it is truncated, or one of several ` +
+        "parts; fetch or join the complete file, or add --format raw if this is intended",
     ).withSubcode("Partitions");
   }
 }
@@ -54,7 +53,7 @@ export function assertRawDisk(head: Uint8Array, fileBytes: number, name: string)
 const GPT_ENTRY_BYTES_MIN = 128;
 const PROTECTIVE = 0xee;
 
-/** Lists where the partitions end, in sectors. The list is empty if the table is missing, unknown or not sound. */
+/** Lists where the partitions end, in sectors. The list is empty if the table is missing, unknown or invalid. */
 function listPartitionEnds(head: Uint8Array): readonly number[] {
   const view = new DataView(head.buffer, head.byteOffset, head.byteLength);
   if (head.length >= 2 * SECTOR_BYTES && hasBytes(head, SECTOR_BYTES, "EFI PART")) {
@@ -70,7 +69,7 @@ function listPartitionEnds(head: Uint8Array): readonly number[] {
       .map((entry) => Number(view.getBigUint64(entry + 40, true)) + 1);
   }
   const entries = hasBytes(head, 510, "\x55\xaa") ? [446, 462, 478, 494] : [];
-  // A file system without partitions has a program where the table would be.
+  // A file system without partitions has boot code where the table would be.
   const isTable = entries.every((entry) => [0, 0x80].includes(head[entry] ?? 0));
   return (isTable ? entries : [])
     .filter((entry) => ![0, PROTECTIVE].includes(head[entry + 4] ?? 0))

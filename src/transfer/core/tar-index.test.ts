@@ -3,7 +3,7 @@ import { failureWith, type Names } from "../../../test/fixtures/messages.ts";
 import { isTar, parseTarExtension, parseTarHeader, tarStride } from "./tar-index.ts";
 import { encodeTarHeader } from "./tar-writer.ts";
 
-/** Writes bytes into a good header and sums it up anew. */
+/** Patches a valid header and recomputes its checksum. */
 function header(name: string, bytes: number, changes: readonly (readonly [number, string])[] = []): Buffer {
   const block = Buffer.from(encodeTarHeader(name, bytes, 0));
   for (const [at, text] of changes) {
@@ -59,11 +59,11 @@ test.each([
   { what: "a Mac's attributes", block: header("./._web.ovf", 0) },
   { what: "a Mac's view of a folder", block: header("exported/.DS_Store", 0) },
   { what: "what pax says of all files", block: header("pax_global_header", 0, [[156, "g"]]) },
-])("passed over: $what", ({ block }) => {
+])("skipped: $what", ({ block }) => {
   expect(parseTarHeader(block)).toEqual({ tag: "passedOver", bytes: 0 });
 });
 
-test("an archive is known by its mark, or by its sum where it has none", () => {
+test("an archive is recognized by its magic, or else by its checksum", () => {
   const oldest = header("web.ovf", 1, [[257, "\0".repeat(8)]]);
   const disk = Buffer.alloc(512);
   disk.write("\x55\xaa", 510, "latin1");
@@ -72,7 +72,7 @@ test("an archive is known by its mark, or by its sum where it has none", () => {
   ]);
 });
 
-test("a name behind ./ is plain, and an empty block is the end", () => {
+test("a leading ./ is dropped, and an empty block is the end", () => {
   expect(parseTarHeader(header("./web.ovf", 1))).toEqual({ tag: "file", name: "web.ovf", bytes: 1 });
   expect(parseTarHeader(new Uint8Array(512))).toEqual({ tag: "end" });
 });
@@ -109,7 +109,7 @@ describe("refused", () => {
     expect(() => parseTarHeader(block)).toThrow(failureWith(says));
   });
 
-  test("a path up in a pax header", () => {
+  test("path traversal in a pax header", () => {
     const extension = parseTarExtension("pax", Buffer.from("28 path=../../../etc/passwd\n"));
     expect(() => parseTarHeader(header("a", 1), extension)).toThrow(failureWith("FormatRefused/UnsafePath"));
   });

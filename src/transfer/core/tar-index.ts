@@ -1,6 +1,6 @@
 /**
- * One header of a tar file: the oldest form, ustar, GNU's long names and sizes, and pax (POSIX.1-2001). Nothing is ever written under
- * a name that stands there, and a name cannot lead out of the archive.
+ * Parses tar headers: V7, ustar, GNU long names and sizes, and pax (POSIX.1-2001). Entry names are never used as output
+ * paths, and cannot escape the archive.
  */
 import { ImageFailure } from "./image-failure.ts";
 
@@ -9,39 +9,39 @@ const SIZE_MAX = Number.MAX_SAFE_INTEGER;
 const NAME_LENGTH_MAX = 255;
 /** One part of a path: no slash, no backslash, no control character; not `.` or `..`. */
 const PLAIN_PART = /^(?!\.{1,2}$)[^/\\\0-\x1f\x7f]+$/;
-/** What a Mac puts beside each file with attributes, and into each folder that somebody looked at. */
+/** macOS metadata: AppleDouble files and .DS_Store. */
 const MADE_BY_MAC = /(^|\/)([.]_[^/]*|[.]DS_Store)$|^__MACOSX\//;
 
 export type TarEntry =
   | { readonly tag: "file"; readonly name: string; readonly bytes: number }
-  /** Its content says more of the entry after it. */
+  /** An extended header for the next entry. */
   | { readonly tag: "pax" | "longName"; readonly bytes: number }
-  /** A folder, or what has no meaning for an OVA. */
+  /** A skipped entry: a directory, or something irrelevant to an OVA. */
   | { readonly tag: "passedOver"; readonly bytes: number }
   | { readonly tag: "end" };
 
-/** What an entry says of the one after it. */
+/** Overrides from an extended header. */
 export type TarExtension = { readonly name?: string; readonly bytes?: number };
 
 const FILE_TYPES = ["0", "\0", "7"];
 const EXTENSION_TYPES: Readonly<Record<string, "pax" | "longName">> = { x: "pax", L: "longName" };
-/** Folders, what pax says of all entries, and GNU's long names of links. */
+/** Directories, pax global headers, and GNU long link names. */
 const PASSED_OVER_TYPES = ["5", "g", "K"];
 
-/** Whether a file begins like an archive. Only the sum tells the oldest form. */
+/** Detects a tar archive. The V7 format has no magic, only a checksum. */
 export const isTar = (head: Uint8Array): boolean =>
   head.length >= TAR_BLOCK_BYTES && (readLatin(head, 257, 5) === "ustar" || hasSum(head.subarray(0, TAR_BLOCK_BYTES)));
 
 /** Throws an {@link ImageFailure}. */
 export function parseTarHeader(block: Uint8Array, extension: TarExtension = {}): TarEntry {
   if (block.length < TAR_BLOCK_BYTES) {
-    throw new ImageFailure("Damaged", "the archive is cut off; fetch it again").withSubcode("Truncated");
+    throw new ImageFailure("Damaged", "the archive is truncated; fetch it again").withSubcode("Truncated");
   }
   if (block.every((byte) => byte === 0)) {
     return { tag: "end" };
   }
   if (!hasSum(block)) {
-    throw new ImageFailure("FormatRefused", "it is no tar archive, as an OVA has to be").withSubcode("NotTar");
+    throw new ImageFailure("FormatRefused", "it is not a tar archive, as an OVA has to be").withSubcode("NotTar");
   }
   const bytes = extension.bytes ?? readSize(block);
   const type = String.fromCharCode(block[156] ?? 0);
@@ -51,30 +51,30 @@ export function parseTarHeader(block: Uint8Array, extension: TarExtension = {}):
 
 function describeEntry(type: string, path: string, bytes: number): TarEntry {
   const name = path.replace(/^([.]\/+)+/, "");
-  // In the oldest form the slash at the end is all that tells a folder.
+  // In the V7 format only a trailing slash marks a directory.
   if (PASSED_OVER_TYPES.includes(type) || /\/$|^[.]?$/.test(name) || MADE_BY_MAC.test(name)) {
     return { tag: "passedOver", bytes };
   }
   if (!FILE_TYPES.includes(type)) {
     throw new ImageFailure(
       "FormatRefused",
-      `the archive holds something that is no file (type ${JSON.stringify(type)})`,
+      `the archive holds something that is not a file (type ${JSON.stringify(type)})`,
     ).withSubcode("EntryType");
   }
   if (name.length > NAME_LENGTH_MAX || !name.split("/").every((part) => PLAIN_PART.test(part))) {
     throw new ImageFailure(
       "FormatRefused",
-      `the archive holds ${JSON.stringify(name)}, which is no plain file name`,
+      `the archive holds ${JSON.stringify(name)}, which is not a plain file name`,
     ).withSubcode("UnsafePath");
   }
   return { tag: "file", name, bytes };
 }
 
-/** Where the next header is, from the start of this one. */
+/** The distance from this header to the next. */
 export const tarStride = (bytes: number): number =>
   TAR_BLOCK_BYTES + Math.ceil(bytes / TAR_BLOCK_BYTES) * TAR_BLOCK_BYTES;
 
-/** Reads the content of an entry that says more of the next one. Throws an {@link ImageFailure}. */
+/** Parses an extended header. Throws an {@link ImageFailure}. */
 export function parseTarExtension(tag: "pax" | "longName", content: Uint8Array): TarExtension {
   if (tag === "longName") {
     return { name: decodeName(content) };
@@ -99,7 +99,7 @@ function listPaxRecords(content: Uint8Array): readonly (readonly [string, string
     const record = new TextDecoder().decode(content.subarray(blankAt + 1, at + length - 1));
     const [, key = "", value = ""] = /^([^=]+)=([^]*)$/.exec(record) ?? [];
     if (blankAt < 0 || !(length > blankAt - at) || key === "") {
-      throw new ImageFailure("Damaged", "the archive has a header that nobody can read; fetch it again").withSubcode(
+      throw new ImageFailure("Damaged", "the archive has an invalid header; fetch it again").withSubcode(
         "BadPaxHeader",
       );
     }
@@ -121,7 +121,7 @@ function readName(block: Uint8Array): string {
   return parts.filter((part) => part !== "").join("/");
 }
 
-/** Names are UTF-8 today; older programs of Windows wrote the code page of their country. */
+/** Names are usually UTF-8, but older Windows tools used the local code page. */
 function decodeName(field: Uint8Array): string {
   const end = field.indexOf(0);
   const bytes = end < 0 ? field : field.subarray(0, end);
@@ -144,7 +144,7 @@ function readSize(block: Uint8Array): number {
 
 function assertSize(bytes: number): number {
   if (!(bytes >= 0 && bytes <= SIZE_MAX)) {
-    throw new ImageFailure("Damaged", "the archive gives a file a size that cannot be").withSubcode("BadSize");
+    throw new ImageFailure("Damaged", "the archive gives a file an invalid size").withSubcode("BadSize");
   }
   return bytes;
 }

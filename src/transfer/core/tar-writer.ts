@@ -1,8 +1,4 @@
-/**
- * Writes tar files in the form that every tar reads (POSIX ustar).
- *
- * Paths of up to 255 bytes; a longer one is cut in the middle, for an archive with an odd name is better than none.
- */
+/** Writes POSIX ustar archives. A path longer than 255 bytes is shortened in the middle rather than failing the archive. */
 import { TAR_BLOCK_BYTES } from "./tar-index.ts";
 
 const countBytes = (text: string): number => new TextEncoder().encode(text).length;
@@ -12,7 +8,6 @@ const writeOctal = (value: number, digits: number): string => `${value.toString(
 export const padTar = (sizeBytes: number): Uint8Array =>
   new Uint8Array((TAR_BLOCK_BYTES - (sizeBytes % TAR_BLOCK_BYTES)) % TAR_BLOCK_BYTES);
 
-/** The block that stands before the content of a file. */
 export function encodeTarHeader(path: string, sizeBytes: number, modifiedMs: number): Uint8Array {
   const header = new Uint8Array(TAR_BLOCK_BYTES);
   const write = (text: string, at: number, bytesMax = text.length): void => {
@@ -31,7 +26,7 @@ export function encodeTarHeader(path: string, sizeBytes: number, modifiedMs: num
     new DataView(header.buffer).setBigUint64(128, BigInt(sizeBytes));
   }
   write(writeOctal(Math.floor(modifiedMs / 1_000), 11), 136);
-  write("        ", 148); // The sum is taken with blanks where it stands.
+  write("        ", 148); // The checksum is computed with spaces in its own field.
   write("0", 156);
   write("ustar\x0000", 257);
   write(prefix, 345, 155);
@@ -40,7 +35,7 @@ export function encodeTarHeader(path: string, sizeBytes: number, modifiedMs: num
   return header;
 }
 
-/** The name has room for 100 bytes, what stands before a slash for 155. */
+/** Splits at a slash into a prefix of up to 155 bytes and a name of up to 100. */
 function splitPath(path: string): { readonly prefix: string; readonly name: string } {
   if (countBytes(path) <= 100) {
     return { prefix: "", name: path };
@@ -55,7 +50,7 @@ function splitPath(path: string): { readonly prefix: string; readonly name: stri
 /** A file that fits into memory. */
 export type TarFile = { readonly path: string; readonly content: string | Uint8Array };
 
-/** The pieces of a whole archive, in their order. Texts are written as UTF-8. */
+/** Lists the buffers of a complete archive, in order. Strings are encoded as UTF-8. */
 export function listTarParts(files: readonly TarFile[], modifiedMs: number): readonly Uint8Array[] {
   const parts = files.flatMap(({ path, content }) => {
     const body = typeof content === "string" ? new TextEncoder().encode(content) : content;

@@ -1,6 +1,6 @@
 /**
- * The header of a VMDK that is one file (VMware's "Virtual Disk Format", sparse extent): little-endian numbers, then a descriptor
- * in text. Taken are `monolithicSparse` and `streamOptimized`, the forms that hold their disk themselves.
+ * Parses the header of a single-file VMDK (VMware's "Virtual Disk Format", sparse extent): little-endian numbers, then
+ * a text descriptor. Only the self-contained types `monolithicSparse` and `streamOptimized` are accepted.
  */
 import { ImageFailure } from "./image-failure.ts";
 import { DESCRIPTOR_BYTES_MAX } from "./image-limits.ts";
@@ -9,12 +9,12 @@ const HEADER_BYTES = 80;
 const SECTOR_BYTES = 512n;
 const TYPES = ["monolithicSparse", "streamOptimized"];
 const NO_PARENT = "ffffffff";
-const convert = "make one file of it where it comes from: qemu-img convert -f vmdk -O qcow2 FILE NEW.qcow2";
+const convert = "convert it to a single file at its source: qemu-img convert -f vmdk -O qcow2 FILE NEW.qcow2";
 
 /** The size of the guest's disk in bytes. Throws an {@link ImageFailure}. */
 export function parseVmdkHeader(head: Uint8Array): number {
   if (head.length < HEADER_BYTES) {
-    throw new ImageFailure("Damaged", "it is cut off within its header; fetch it again").withSubcode("Truncated");
+    throw new ImageFailure("Damaged", "it is truncated within its header; fetch it again").withSubcode("Truncated");
   }
   const header = new DataView(head.buffer, head.byteOffset, head.byteLength);
   const [capacity, descriptorAt, descriptorSectors] = [12, 28, 36].map((at) => header.getBigUint64(at, true));
@@ -25,7 +25,7 @@ export function parseVmdkHeader(head: Uint8Array): number {
   if (header.getUint8(72) !== 0) {
     throw new ImageFailure(
       "Damaged",
-      "it was not closed in order; start and stop its machine once, or repair a copy",
+      "it was not closed cleanly; start and stop its VM once, or repair a copy",
     ).withSubcode("Dirty");
   }
   assertDescriptor(readDescriptor(head, (descriptorAt ?? 0n) * SECTOR_BYTES, (descriptorSectors ?? 0n) * SECTOR_BYTES));
@@ -34,7 +34,7 @@ export function parseVmdkHeader(head: Uint8Array): number {
 
 function readDescriptor(head: Uint8Array, at: bigint, bytes: bigint): string {
   if (at === 0n || bytes === 0n || bytes > DESCRIPTOR_BYTES_MAX || at + bytes > BigInt(head.length)) {
-    throw new ImageFailure("Damaged", `it has no descriptor where one belongs; ${convert}`).withSubcode("NoDescriptor");
+    throw new ImageFailure("Damaged", `it has no embedded descriptor; ${convert}`).withSubcode("NoDescriptor");
   }
   const text = new TextDecoder("latin1").decode(head.subarray(Number(at), Number(at + bytes)));
   return text.replace(/\0[^]*$/, "");
@@ -56,7 +56,10 @@ function assertDescriptor(text: string): void {
   }
   const type = read("createType") ?? "without a type";
   if (!TYPES.includes(type)) {
-    throw new ImageFailure("RefersToFiles", `it is a VMDK ${type}, and ${TYPES.join(" and ")} are taken; ${convert}`);
+    throw new ImageFailure(
+      "RefersToFiles",
+      `it is a VMDK ${type}, but only ${TYPES.join(" and ")} are supported; ${convert}`,
+    );
   }
   const extents = lines.filter((line) => /^(RW|RDONLY|NOACCESS)\s/.test(line));
   if (extents.length !== 1 || !/^(RW|RDONLY)\s+[0-9]+\s+SPARSE\s/.test(extents[0] ?? "")) {

@@ -1,4 +1,4 @@
-/** The tables of a VMDK (VMware's "Virtual Disk Format", sparse extent), whose header vmdk-header.ts has taken. */
+/** The tables of a VMDK (VMware's "Virtual Disk Format", sparse extent), whose header vmdk-header.ts has accepted. */
 import { DIRECTORY_BYTES_MAX, type Extent, type ImageLayout, listEntries, refuseDamaged } from "./image-layout.ts";
 import { inflateZlib } from "./inflate.ts";
 import { hasBytes } from "./raw-disk.ts";
@@ -23,13 +23,13 @@ export function parseVmdkLayout(head: Uint8Array, end: Uint8Array, virtualBytes:
   const count = header.getUint32(44, true);
   const tables = Math.ceil(virtualBytes / (count * grainBytes));
   if (grainBytes > GRAIN_BYTES_MAX || count > ENTRIES_MAX || 4 * tables > DIRECTORY_BYTES_MAX) {
-    throw refuseDamaged("its header gives sizes of grains and tables that no VMDK has");
+    throw refuseDamaged("its header has invalid grain or table sizes");
   }
   const isPacked = header.getUint16(77, true) === 1;
   const hasMarkers = (flags & HAS_MARKERS) !== 0;
   const describeGrain = (at: number, sector: number): Extent => {
     const bytes = Math.min(grainBytes, virtualBytes - at);
-    // Only the marker before a packed grain tells its length, and what cannot be packed grows a little.
+    // Only its marker has the length of a compressed grain, and incompressible data grows slightly.
     const stored = { at: sector * SECTOR_BYTES, bytes: isPacked ? 2 * grainBytes : bytes };
     const unpack = (packed: Uint8Array): Uint8Array => {
       const content = new Uint8Array(grainBytes);

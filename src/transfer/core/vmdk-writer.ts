@@ -1,6 +1,7 @@
 /**
- * A stream-optimised VMDK as VMware writes it: a header and a descriptor, packed grains with their table after each 32 MiB of the
- * disk, then the directory and a footer. A grain says where it belongs, so grains can be packed in any order and joined later.
+ * Writes a stream-optimized VMDK: header and descriptor, compressed grains with a table after each 32 MiB of the disk,
+ * then the directory and footer. Each grain records its position, so grains can be compressed in any order and joined
+ * later.
  */
 import { WRITTEN_CLUSTER_BYTES } from "./qcow2-writer.ts";
 
@@ -13,7 +14,7 @@ const MARKERS = { end: 0, table: 1, directory: 2, footer: 3 } as const;
 
 const countSectors = (bytes: number): number => Math.ceil(bytes / SECTOR_BYTES);
 
-/** `packed` is the content of the disk's grain of that number, packed by zlib. */
+/** `packed` is the zlib-compressed content of the grain. */
 export function encodeGrain(grain: number, packed: Uint8Array): Uint8Array {
   const stored = new Uint8Array(countSectors(12 + packed.length) * SECTOR_BYTES);
   const marker = new DataView(stored.buffer);
@@ -46,7 +47,7 @@ export function listVmdkParts<Content>(
     new ArrayBuffer(countSectors(4 * Math.ceil(capacity / GRAIN_SECTORS / TABLE_ENTRIES)) * SECTOR_BYTES),
   );
   let sector = START_SECTORS;
-  /** Returns the sector at which `content` stands. */
+  /** Returns the sector at which `content` starts. */
   const addMarked = (type: number, content: Uint8Array): number => {
     const marker = new DataView(new ArrayBuffer(SECTOR_BYTES));
     marker.setBigUint64(0, BigInt(content.length / SECTOR_BYTES), true);
@@ -79,7 +80,7 @@ function encodeHeader(capacity: number, directoryAt: number): Uint8Array {
   const header = new DataView(bytes.buffer);
   bytes.set(new TextEncoder().encode("KDMV"));
   header.setUint32(4, 3, true);
-  header.setUint32(8, 0x30001, true); // Grains are packed and have markers, and the line ends below are there to be checked.
+  header.setUint32(8, 0x30001, true); // Flags: compressed grains, markers, and a valid newline test.
   header.setBigUint64(12, BigInt(capacity), true);
   header.setBigUint64(20, BigInt(GRAIN_SECTORS), true);
   header.setBigUint64(28, 1n, true);

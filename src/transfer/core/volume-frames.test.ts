@@ -21,7 +21,7 @@ const anyFrame = fc.record({
 
 const encode = (frame: VolumeFrame): Buffer => Buffer.concat([encodeVolumeHeader(frame), frame.payload]);
 
-test("what is encoded is decoded, however it is cut", () => {
+test("frames round-trip however the stream is split", () => {
   fc.assert(
     fc.property(
       fc.array(anyFrame, { maxLength: 10 }),
@@ -43,7 +43,7 @@ test("what is encoded is decoded, however it is cut", () => {
   );
 });
 
-test("anything else is refused and nothing is waited for in vain", () => {
+test("invalid input is refused without waiting for more data", () => {
   fc.assert(
     fc.property(fc.uint8Array({ minLength: 16, maxLength: 64 }), (bytes) => {
       try {

@@ -1,27 +1,27 @@
 /**
- * What `kubectl twinrun import` and `export` say to src/transfer/volume in a pod that holds the volume, over its
+ * Volume protocol between `kubectl twinrun import` or `export` and src/transfer/volume in a pod that holds the volume, over its
  * standard input and output.
  *
- * The program asks, the pod answers, in the order of the questions; there may be several questions under way. All numbers are
+ * The client sends requests, which may be pipelined, and the pod responds in order. All numbers are
  * unsigned and little-endian. A frame is a header and its payload:
  *
  *   offset  size  header
- *        0     1  VOLUME_PROTOCOL_VERSION; any other number ends the conversation
- *        1     1  type, see below; an answer has that of its question, or 255
+ *        0     1  VOLUME_PROTOCOL_VERSION; any other number ends the session
+ *        1     1  type, see below; a response has that of its request, or 255
  *        2     2  zeros
  *        4     4  length of the payload in bytes, at most a block
  *        8     8  offset in the volume, a multiple of a block where the payload is about content
  *
- *   type        question's payload   answer's payload
+ *   type        request payload      response payload
  *     1 open    u64 bytes            u64 bytes of the volume, u64 bytes that are allocated in it
  *     2 hash    u64 blocks           sha256 of each block (the last one may be short), 32 bytes each
  *     3 read    u64 bytes            the content
  *     4 write   content              nothing
  *     5 flush   nothing              nothing; everything written before is on the disk
- *   255 failed  –                    a sentence in UTF-8; nothing follows
+ *   255 failed  –                    an error message in UTF-8; nothing follows
  *
- * `open` comes first and once. It makes the volume at least so long where it is a file; 0 leaves it as it is. Everything may be
- * repeated: a conversation that broke off is taken up by comparing hashes, from whatever is there.
+ * `open` comes first and once. It extends a file-backed volume to that size; 0 leaves it as it is. Everything may be
+ * repeated: an interrupted session is resumed by comparing hashes.
  */
 import { Failure } from "../../lib/failure.ts";
 import { FrameSplitter } from "../../lib/frame-splitter.ts";
@@ -71,7 +71,7 @@ export function encodeNumbers(...numbers: readonly number[]): Uint8Array {
 
 export function decodeNumber({ payload }: VolumeFrame, index: number): number {
   if (payload.length < 8 * (index + 1)) {
-    throw new VolumeProtocolFailure("a number is missing in the conversation with the pod");
+    throw new VolumeProtocolFailure("a number is missing in a volume protocol frame");
   }
   return Number(new DataView(payload.buffer, payload.byteOffset).getBigUint64(8 * index, true));
 }
@@ -80,7 +80,7 @@ const NAMES: ReadonlyMap<number, VolumeFrameType> = new Map(
   Object.entries(VOLUME_FRAME_TYPES).map(([name, type]) => [type, name as VolumeFrameType]),
 );
 
-/** Takes a stream apart into frames; throws {@link VolumeProtocolFailure} at the first byte that cannot be one's. */
+/** Splits a stream into frames; throws {@link VolumeProtocolFailure} on invalid input. */
 export class VolumeFrameDecoder {
   readonly #frames = new FrameSplitter(VOLUME_HEADER_BYTES, decodeHeader);
 
@@ -92,7 +92,7 @@ export class VolumeFrameDecoder {
 function decodeHeader(view: DataView): Omit<VolumeFrame, "payload"> & { readonly length: number } {
   const [version, type, length] = [view.getUint8(0), NAMES.get(view.getUint8(1)), view.getUint32(4, true)];
   if (version !== VOLUME_PROTOCOL_VERSION || type === undefined || view.getUint16(2) !== 0) {
-    const says = version === VOLUME_PROTOCOL_VERSION ? "unknown words" : `version ${version}`;
+    const says = version === VOLUME_PROTOCOL_VERSION ? "an unknown protocol" : `version ${version}`;
     throw new VolumeProtocolFailure(
       `the other end speaks ${says}; is its image of the same release as kubectl-twinrun?`,
     );

@@ -1,6 +1,6 @@
 /**
- * The disk in an image, read through the image's tables. This is how a browser makes an image raw: part by part, without qemu-img
- * and without a copy. Nothing but the image itself is ever read.
+ * Reads the virtual disk of an image through its tables. The browser uses this to convert an image to raw in chunks,
+ * without qemu-img or a copy. No other file is ever read.
  */
 import { type Extent, type FileRange, type ImageLayout, refuseDamaged } from "../core/image-layout.ts";
 import { HEAD_BYTES } from "../core/image-limits.ts";
@@ -10,9 +10,9 @@ import { parseVmdkLayout, VMDK_END_BYTES } from "../core/vmdk-tables.ts";
 import { type FileSource } from "./file-source.ts";
 import { type FoundDisk } from "./image-search.ts";
 
-/** Extents that lie within so much of the file are read at once. */
+/** Extents within this many bytes of the file are read together. */
 const READ_BYTES_MAX = 8 * 2 ** 20;
-const CUT_OFF = "its tables name a place behind its end";
+const CUT_OFF = "its tables point beyond its end";
 
 type Tables = { readonly layout: ImageLayout; readonly places: readonly number[] };
 
@@ -60,7 +60,7 @@ export class ImageDisk {
       }
     }
     assertHonest(fileBytes, contentBytes);
-    // Only unpacking tells whether a file that was cut off has all of its last part.
+    // Only decompression reveals whether the last extent is truncated.
     if (last !== undefined) {
       await this.read(last.at, last.bytes);
     }
@@ -117,7 +117,7 @@ export class ImageDisk {
     const places = layout.parseDirectory(await this.#readView(layout.directory));
     // A directory that names one table a million times would keep the reader busy for days.
     if (places.filter((place) => place !== 0).length * layout.tableBytes > fileBytes) {
-      throw refuseDamaged("it names more tables than it has room for");
+      throw refuseDamaged("it refers to more tables than fit in the file");
     }
     return { layout, places };
   }

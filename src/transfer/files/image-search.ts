@@ -1,6 +1,6 @@
 /**
- * The files that are imported, looked at without trust. First their headers and descriptors: that is quick, and enough to plan the
- * guest. Then their content, which may take long.
+ * Inspection of untrusted import files, in two stages: headers and descriptors, which is fast and enough to plan the
+ * VM; then the content, which may be slow.
  */
 import { parseSize } from "../../lib/size-flag.ts";
 import { ImageFailure } from "../core/image-failure.ts";
@@ -53,7 +53,7 @@ export type ImageSource = {
 export type Looking = {
   readonly wanted: ImageFormat | undefined;
   readonly virtualBytesMax: number | undefined;
-  /** The size that the user wants of those that an OVF offers. */
+  /** The requested OVF deployment configuration. */
   readonly configuration: string | undefined;
 };
 
@@ -70,19 +70,19 @@ export function parseLooking(texts: {
   return { wanted, virtualBytesMax, configuration: texts.get("configuration") };
 }
 
-/** The quick look. Throws a CliFailure that names the file. */
+/** Reads headers and descriptors. Throws a CliFailure that names the file. */
 export async function searchImages(
   files: FileSource,
   paths: readonly string[],
   looking: Looking,
 ): Promise<ImageSource> {
   if (paths.length > DISKS_MAX) {
-    throw new CliFailure("UsageWrong", `a guest has at most ${DISKS_MAX} disks, and ${paths.length} files are given`);
+    throw new CliFailure("UsageWrong", `a VM has at most ${DISKS_MAX} disks, and ${paths.length} files are given`);
   }
   const parts = await Promise.all(paths.map((path) => explainFailure(path, () => findOne(files, path, looking))));
   const [described] = parts.filter(({ machine }) => machine !== undefined);
   if (described !== undefined && parts.length > 1) {
-    throw new CliFailure("UsageWrong", "an OVA or OVF is a whole machine: import it by itself");
+    throw new CliFailure("UsageWrong", "an OVA or OVF is a complete VM: import it by itself");
   }
   if (described === undefined && looking.configuration !== undefined) {
     throw new CliFailure("UsageWrong", "--configuration chooses among the sizes of an OVF, and a disk has none");
@@ -91,8 +91,8 @@ export async function searchImages(
 }
 
 /**
- * The long look, at the content: checksums, then `measure`, which checks a disk and says how much is in it. Throws a CliFailure that
- * names the file.
+ * Verifies the content: checksums, then `measure`, which checks a disk and returns its data size. Throws a CliFailure
+ * that names the file.
  */
 export async function checkImages(
   { disks, ovfPackage }: ImageSource,
@@ -132,7 +132,7 @@ async function findOne(files: FileSource, path: string, looking: Looking): Promi
   return { disks: [disk], machine: undefined, ovfPackage: undefined };
 }
 
-/** Puts the name of the file before what is wrong with the file. */
+/** Prefixes an error with the file's name. */
 export async function explainFailure<Result>(path: string, attempt: () => Promise<Result>): Promise<Result> {
   try {
     return await attempt();
@@ -141,7 +141,7 @@ export async function explainFailure<Result>(path: string, attempt: () => Promis
       throw new CliFailure("Refused", `${path}: ${cause.message}`, { cause });
     }
     const code = (cause as { readonly code?: unknown }).code;
-    // In quotes, so that a blank at either end is seen.
+    // Quoted, so that leading or trailing spaces are visible.
     throw code === "ENOENT" || code === "EACCES"
       ? new CliFailure("Failed", `${JSON.stringify(path)} cannot be read (${code})`, { cause })
       : cause;

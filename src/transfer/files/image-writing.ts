@@ -1,6 +1,6 @@
 /**
- * Makes an image of a disk whose blocks come in any order, and some of them again. Each block is brought into the form that it has in
- * the file when it comes; at the end the file is these pieces with tables between them, and nothing is copied a second time.
+ * Builds an image from disk blocks that arrive in any order, possibly more than once. Each block is encoded on arrival.
+ * The final file consists of these chunks and the tables between them, with no second copy.
  */
 import { encodeQcow2Start, WRITTEN_CLUSTER_BYTES } from "../core/qcow2-writer.ts";
 import { type ImageFormat } from "../core/image-header.ts";
@@ -14,7 +14,7 @@ const ZERO_BYTES = 4 * 2 ** 20;
 export const joinBlobs = (parts: readonly (Uint8Array | Blob)[]): Blob =>
   new Blob(parts as (Uint8Array<ArrayBuffer> | Blob)[]);
 
-/** `at` is the place of the block in the disk, a multiple of a cluster. Clusters of zeros are left out, except for a raw file. */
+/** `at` is the offset of the block in the disk, a multiple of a cluster. Clusters of zeros are left out, except for a raw file. */
 export async function encodePiece(format: ImageFormat, at: number, block: Uint8Array): Promise<ImagePiece> {
   const first = at / WRITTEN_CLUSTER_BYTES;
   if (format === "raw") {
@@ -62,7 +62,7 @@ async function packZlib(content: Uint8Array): Promise<Uint8Array> {
   return new Uint8Array(packed);
 }
 
-/** `pieces` are in rising order. Where there is none, the disk has zeros. */
+/** `pieces` are in ascending order. Gaps are zeros. */
 export function assembleImage(format: ImageFormat, virtualBytes: number, pieces: readonly ImagePiece[]): Blob {
   switch (format) {
     case "raw":
@@ -78,7 +78,7 @@ export function assembleImage(format: ImageFormat, virtualBytes: number, pieces:
   }
 }
 
-/** All gaps share one Blob of zeros, so they take no room before the file is saved. */
+/** All gaps share one Blob of zeros, so they take no space before the file is saved. */
 function assembleRaw(virtualBytes: number, pieces: readonly ImagePiece[]): Blob {
   const zeros = joinBlobs([new Uint8Array(ZERO_BYTES)]);
   const parts: Blob[] = [];

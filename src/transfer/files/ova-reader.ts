@@ -1,4 +1,4 @@
-/** Reads the files of an OVA, or those that lie beside an OVF descriptor, as vSphere's client exports them. */
+/** Reads the files of an OVA, or those next to an OVF descriptor, as vSphere's client exports them. */
 import { findFileNamed } from "../core/file-names.ts";
 import { ImageFailure } from "../core/image-failure.ts";
 import { MANIFEST_BYTES_MAX, OVA_FILES_MAX, OVF_BYTES_MAX } from "../core/image-limits.ts";
@@ -36,7 +36,7 @@ export async function openArchive(source: FileSource, path: string, archive: Fou
   return { path, source, descriptor, files };
 }
 
-/** The package of a descriptor whose files lie beside it. */
+/** Opens a descriptor and the files in its directory. */
 export async function openFolder(source: FileSource, path: string, found: FoundFile): Promise<OvfPackage> {
   const describe = ({ name, path, bytes }: FoundFile): PackedFile => ({ name, place: { path }, bytes });
   const descriptor = describe(found);
@@ -53,7 +53,7 @@ async function listPacked(source: FileSource, { path, bytes: fileBytes }: FoundF
     }
     const offset = at + TAR_BLOCK_BYTES;
     if (offset + entry.bytes > fileBytes) {
-      throw new ImageFailure("Damaged", "the archive is cut off; fetch it again").withSubcode("Truncated");
+      throw new ImageFailure("Damaged", "the archive is truncated; fetch it again").withSubcode("Truncated");
     }
     if (entry.tag === "pax" || entry.tag === "longName") {
       const content = await source.read(path, offset, Math.min(entry.bytes, OVF_BYTES_MAX));
@@ -87,7 +87,7 @@ export async function readDescriptor({ source, descriptor }: OvfPackage): Promis
   return decodeXml(await readContent(source, descriptor, OVF_BYTES_MAX));
 }
 
-/** The file that the descriptor names so. */
+/** Resolves a file reference of the descriptor. */
 export function requireFile({ files, descriptor }: OvfPackage, name: string): PackedFile {
   const found = findFileNamed(files, name, descriptor);
   if (found === undefined) {
@@ -111,11 +111,11 @@ async function readContent(
 export type Checking = {
   readonly signal: AbortSignal;
   readonly say: (line: string) => void;
-  /** Is told how far the check of a file is, from 0 to 1. */
+  /** Called with the progress of a file's verification, from 0 to 1. */
   readonly onShare?: (name: string, share: number) => void;
 };
 
-/** Whatever is used must be in the manifest and be what it says; without one that is said. Reads all of these files. */
+/** Verifies every used file against the manifest, which must list it. Prints a warning if there is no manifest. */
 export async function assertSums(
   { path, source, descriptor, files }: OvfPackage,
   used: readonly PackedFile[],
@@ -151,7 +151,7 @@ export async function assertSums(
     if ((await hashFile(source, file, digest, checking)) !== digest.hex) {
       throw new ImageFailure(
         "Damaged",
-        `${file.name} is not what the manifest says (${digest.algorithm}); fetch it again`,
+        `${file.name} does not match the manifest (${digest.algorithm}); fetch it again`,
       ).withSubcode("ChecksumMismatch");
     }
   }

@@ -1,11 +1,11 @@
-/** The file that an import takes for its template, read alike by the command and the console. */
+/** Parses an import's template file, for both the CLI and the console. */
 import { usageWrong } from "../../lib/cli-failure.ts";
 import { decodeText } from "../../lib/decode-text.ts";
 import { messageOf } from "../../lib/failure.ts";
 import { readText } from "../../lib/json-merge.ts";
 import { parseYamlDocuments } from "../../platform/kube/yaml-documents.ts";
 
-/** The file's ProtectedVM, unchecked; null if it has none. Throws UsageWrong if the file is no YAML, or has several. */
+/** The file's ProtectedVM, unchecked; null if it has none. Throws UsageWrong if the file is not YAML, or has several. */
 export async function findTemplate(content: Uint8Array, name: string): Promise<unknown> {
   const documents = await parseYamlDocuments(decodeText(content)).catch((error: unknown) => {
     throw usageWrong(`--template must be YAML, and ${name} is not (${messageOf(error)})`);

@@ -1,4 +1,4 @@
-/** OVAs and OVFs as people pack them, up to where qemu-img looks at the disks. */
+/** Real-world OVA and OVF layouts, up to the point where qemu-img inspects the disks. */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { createHash } from "node:crypto";
 import { mkdirSync, mkdtempSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
@@ -102,7 +102,7 @@ describe("an archive", () => {
     expect(said).toEqual([`checking ${ovf?.path ?? ""}`, `checking ${disk}`]);
   });
 
-  test("[ova-v7-tar] of the oldest form of tar", async () => {
+  test("[ova-v7-tar] in the V7 tar format", async () => {
     const archive = encodeTar([ledger("disk.vmdk"), { path: "disk.vmdk", content: DISK }], 0);
     for (let at = archive.indexOf("ustar"); at >= 0; at = archive.indexOf("ustar")) {
       const header = archive.subarray(at - 257, at + 255);
@@ -116,7 +116,7 @@ describe("an archive", () => {
   });
 });
 
-describe("a folder, as vSphere exports it", () => {
+describe("a directory, as vSphere exports it", () => {
   const write = (folder: string, files: Readonly<Record<string, string | Buffer>>): string => {
     mkdirSync(join(directory, folder));
     for (const [name, content] of Object.entries(files)) {
@@ -158,7 +158,7 @@ describe("a folder, as vSphere exports it", () => {
   });
 });
 
-test("[blank-disk-sparse] an empty disk becomes a file of its size that takes no room", async () => {
+test("[blank-disk-sparse] an empty disk becomes a file of its size that takes no space", async () => {
   const blank = "<Disk ovf:diskId='disk1' ovf:capacity='3' ovf:capacityAllocationUnits='byte * 2^30'/>";
   const path = pack("blank.ova", [{ path: "a.ovf", content: ovfOf("disk.vmdk").replace(/<Disk [^>]*>/, blank) }]);
   const [disk] = await inspect(path);
@@ -175,7 +175,7 @@ test("an empty disk has the limit of size that every disk has", async () => {
   await expect(inspect(path)).rejects.toThrow(failureWith("Refused", "500 TiB", "2 TiB", "--max-size"));
 });
 
-test("room for the largest disk is missed before the first is sent, unless an earlier attempt has converted it", async () => {
+test("missing space for the largest disk is detected before the first is sent, unless it is already converted", async () => {
   const [small] = await inspect(
     pack("room.ova", [
       { path: "a.ovf", content: ovfOf("disk.vmdk") },

@@ -1,6 +1,6 @@
 /**
- * The files of this machine that are imported. After the look of image-search.ts, qemu-img looks at everything again,
- * under limits. Nothing is written and nothing leaves this machine.
+ * Local import files. After the checks of image-search.ts, qemu-img inspects them again under resource limits. Nothing
+ * is written or sent.
  */
 import { createHash } from "node:crypto";
 import { open, readdir, stat } from "node:fs/promises";
@@ -19,21 +19,20 @@ import { ImageFailure } from "../core/image-failure.ts";
 import { assertReport, parseContentBytes } from "../core/image-report.ts";
 import { askQemuImg, assertQemuImg, encodeNode, LOOK_LIMITS, readSecondsMax, READ_MEMORY_BYTES } from "./qemu-img.ts";
 
-const IS_FOLDER = "it is no file but a folder: name the OVF or the disks in it";
+const IS_FOLDER = "it is a directory: name the OVF or the disks in it";
 
 async function findLocal(given: string): Promise<FoundFile> {
   const path = resolve(given);
   const found = await stat(given);
   if (!found.isFile()) {
-    throw new ImageFailure("FormatRefused", found.isDirectory() ? IS_FOLDER : "it is no file");
+    throw new ImageFailure("FormatRefused", found.isDirectory() ? IS_FOLDER : "it is not a file");
   }
   return { name: basename(path), path, bytes: found.size, modifiedMs: found.mtimeMs };
 }
 
-/** The files of this machine. */
 export const localFiles: FileSource = {
   find: findLocal,
-  // Links are left out: one could lead to any file of this machine, whose content would become the guest's.
+  // Symlinks are skipped: one could leak any local file into the guest.
   listBeside: async ({ name, path }) => {
     const all = await readdir(dirname(path), { withFileTypes: true });
     const others = all.filter((each) => each.isFile() && each.name !== name);
@@ -51,11 +50,11 @@ export const localFiles: FileSource = {
   startHash: (algorithm) => createHash(algorithm),
 };
 
-/** The quick look. Throws a CliFailure that names the file. */
+/** Reads headers and descriptors. Throws a CliFailure that names the file. */
 export const findImages = (paths: readonly string[], looking: Looking): Promise<ImageSource> =>
   searchImages(localFiles, paths, looking);
 
-/** The long look, at the content. Throws a CliFailure that names the file. */
+/** Verifies the content. Throws a CliFailure that names the file. */
 export async function inspectImages(source: ImageSource, checking: Checking): Promise<readonly SourceDisk[]> {
   if (source.disks.some(({ header }) => header.format !== "raw")) {
     await assertQemuImg(checking.signal); // Checksums come first, and take long.
@@ -63,7 +62,7 @@ export async function inspectImages(source: ImageSource, checking: Checking): Pr
   return checkImages(source, checking, (disk) => readContentBytes(disk, checking.signal));
 }
 
-/** The header was read before: qemu-img never sees what was refused by it. */
+/** The header was validated first, so qemu-img never opens a rejected image. */
 async function readContentBytes({ place, header, fileBytes }: FoundDisk, signal: AbortSignal): Promise<number> {
   if (place === undefined || header.format === "raw") {
     return fileBytes;
@@ -77,13 +76,13 @@ async function readContentBytes({ place, header, fileBytes }: FoundDisk, signal:
   return contentBytes;
 }
 
-/** A part that was cut off would otherwise be read as zeros. Leaked clusters (status 3) only waste room. */
+/** A truncated part would otherwise be read as zeros. Leaked clusters (status 3) only waste space. */
 async function assertWhole(node: string, contentBytes: number, signal: AbortSignal): Promise<void> {
   const limits = { cpuSeconds: readSecondsMax(contentBytes), memoryBytes: READ_MEMORY_BYTES };
   await askQemuImg({ ...limits, signal, args: ["check", "--output=json", node] }).catch((error: unknown) => {
     if (error instanceof ImageFailure && error.detail.code === "Damaged") {
       const remedy = "fetch it again, or repair a copy of it";
-      throw new ImageFailure("Damaged", `it is cut off or damaged: ${error.message}; ${remedy}`, { cause: error });
+      throw new ImageFailure("Damaged", `it is truncated or damaged: ${error.message}; ${remedy}`, { cause: error });
     }
     throw error;
   });

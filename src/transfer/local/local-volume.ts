@@ -1,4 +1,4 @@
-/** A raw disk in a file of this machine, as blocks. */
+/** Block access to a local raw disk file. */
 import { VOLUME_BLOCK_BYTES } from "../core/volume-frames.ts";
 import { RawVolume } from "../../platform/linux/raw-volume.ts";
 import { type BlockStore } from "../steps/block-copy.ts";

@@ -1,4 +1,4 @@
-/** Writes an OVA: an OVF descriptor, a manifest and a stream-optimised VMDK a disk, in a tar. */
+/** Writes an OVA: an OVF descriptor, a manifest and a stream-optimised VMDK per disk, in a tar. */
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { open, rm, stat } from "node:fs/promises";

@@ -1,7 +1,4 @@
-/**
- * Runs qemu-img of this machine on a file that is not trusted: told what the file is, kept from opening any other, and within
- * limits of processor time and memory.
- */
+/** Runs the local qemu-img on an untrusted file, with an explicit format, no backing files, and CPU and memory limits. */
 import { spawn } from "node:child_process";
 import { type ImagePlace } from "../files/file-source.ts";
 import { ImageFailure } from "../core/image-failure.ts";
@@ -13,11 +10,11 @@ export type QemuImgRun = {
   readonly cpuSeconds: number;
   readonly memoryBytes: number;
   readonly signal: AbortSignal;
-  /** Is called with the output of qemu-img as it comes. */
+  /** Called with each chunk of qemu-img's output. */
   readonly onOutput?: (text: string) => void;
 };
 
-/** Limits for looking at an image; OpenStack and CDI use similar ones. */
+/** Limits for inspecting an image; OpenStack and CDI use similar ones. */
 export const LOOK_LIMITS = { cpuSeconds: 60, memoryBytes: 2 ** 30 } as const;
 /** The memory limit for reading a whole image. */
 export const READ_MEMORY_BYTES = 2 * 2 ** 30;
@@ -37,8 +34,8 @@ export function encodeNode({ path, part }: ImagePlace, format: ImageFormat): str
 }
 
 /**
- * The shell sets the limits, for Node cannot; where a system does not know one of them (macOS has none for memory) the others
- * count. What qemu-img says goes to its output; it is given no environment that could name files.
+ * A shell sets the limits, because Node cannot. Unsupported ones are skipped (macOS has no memory limit). The
+ * environment is cleared of anything that could name files.
  */
 export function runQemuImg({ args, cpuSeconds, memoryBytes, signal, onOutput }: QemuImgRun): Promise<string> {
   const script = 'ulimit -t "$1"; ulimit -v "$2" 2>/dev/null; ulimit -c 0; shift 2; exec qemu-img "$@"';
@@ -94,7 +91,7 @@ function explainEnd([verb = ""]: readonly string[], { status, killedBy, errors }
     .split("\n")
     .at(-1)
     ?.replaceAll(/json:\{[^']*\}/g, "the image");
-  return new ImageFailure("Damaged", `qemu-img ${verb} does not take it (${said === "" ? `status ${status}` : said})`);
+  return new ImageFailure("Damaged", `qemu-img ${verb} rejects it (${said === "" ? `status ${status}` : said})`);
 }
 
 /** Runs qemu-img and parses its JSON. */
@@ -103,7 +100,7 @@ export async function askQemuImg(run: QemuImgRun): Promise<unknown> {
   try {
     return JSON.parse(text) as unknown;
   } catch (cause) {
-    throw new ImageFailure("Damaged", "qemu-img says of it what is no JSON", { cause });
+    throw new ImageFailure("Damaged", "qemu-img's output is not valid JSON", { cause });
   }
 }
 

@@ -7,14 +7,14 @@ import { writeBytes } from "../core/image-limits.ts";
 import { assertQemuImg, encodeNode, parseProgress, READ_MEMORY_BYTES, readSecondsMax, runQemuImg } from "./qemu-img.ts";
 import { CliFailure } from "../../lib/cli-failure.ts";
 
-/** The room that is left free on the file system. */
+/** The space that is left free on the file system. */
 const SPARE_BYTES = 256 * 2 ** 20;
 /** The unit in which stat counts the blocks of a file. */
 const BLOCK_BYTES = 512;
 
 export type RawDisk = {
   readonly path: string;
-  /** It was made here and goes when it is not needed any more. */
+  /** Whether it is a temporary file that is removed after use. */
   readonly isOurs: boolean;
 };
 
@@ -37,8 +37,8 @@ const isRawFile = ({ header, place }: SourceDisk): boolean =>
 const rawPathOf = (directory: string, { identity }: SourceDisk): string => join(directory, `${identity}.raw`);
 
 /**
- * Disks are converted and sent one after the other, so what stops the last one would show only when all others are sent. Room that
- * the results of an earlier attempt take is free again in time.
+ * Preflight check: disks are converted and sent in sequence, so a problem with the last would otherwise appear only at
+ * the end. Space used by an earlier attempt counts as free.
  */
 export async function assertConvertible(
   disks: readonly SourceDisk[],
@@ -65,7 +65,7 @@ export type Conversion = {
   readonly onPercent: (percent: number) => void;
 };
 
-/** The disk as a raw file: itself, where it is one; else what is left of an earlier attempt, or a new one. */
+/** Returns the disk as a raw file: the original if it is raw, else a cached or new conversion. */
 export async function provideRawDisk({ disk, directory, signal, onPercent }: Conversion): Promise<RawDisk> {
   const { place, header, contentBytes } = disk;
   if (place !== undefined && isRawFile(disk)) {
@@ -106,7 +106,7 @@ async function assertRoom(directory: string, bytes: number, freedBytes = 0): Pro
   if (bavail * bsize + freedBytes < bytes + SPARE_BYTES) {
     throw new CliFailure(
       "Refused",
-      `${directory} has room for ${writeBytes(bavail * bsize)}, and the disk needs ${writeBytes(bytes + SPARE_BYTES)}: ` +
+      `${directory} has space for ${writeBytes(bavail * bsize)}, and the disk needs ${writeBytes(bytes + SPARE_BYTES)}: ` +
         "name another directory with --work-dir",
     );
   }

@@ -1,4 +1,4 @@
-/** Disks in files, one of them behind the pod's end of the conversation, whose connection breaks at any moment. */
+/** Copies between disk files, one of them behind a volume server whose connection can break at any time. */
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { randomBytes } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
@@ -25,7 +25,7 @@ afterEach(() => {
 });
 const file = (name: string): string => join(directory, name);
 
-/** A pod without a cluster; its connection takes `bytesMax` and then is gone. */
+/** A fake pod whose connection breaks after `bytesMax`. */
 function startPod(path: string, access: "read" | "write", bytesMax = Infinity): PodStream {
   const [input, output] = [new PassThrough(), new PassThrough()];
   let take: (part: Buffer) => void = () => undefined;
@@ -84,7 +84,7 @@ async function send(bytesMax = Infinity, volumeBytes = 0): Promise<CopyProgress>
   }
 }
 
-/** Content, zeros, content, zeros, and a last block that is not whole. */
+/** Content, zeros, content, zeros, and a partial last block. */
 const content = (): Buffer =>
   Buffer.concat([
     randomBytes(2 * BLOCK),
@@ -94,7 +94,7 @@ const content = (): Buffer =>
     randomBytes(512),
   ]);
 
-test("what is sent arrives, and zeros neither travel nor take room", async () => {
+test("data arrives, and zeros are neither sent nor allocated", async () => {
   const wanted = content();
   writeFileSync(file("source"), wanted);
   const { sentBytes, allBytes } = await send();
@@ -136,7 +136,7 @@ test("a volume may be larger than the disk", async () => {
   expect(readFileSync(file("target")).equals(found)).toBe(true);
 });
 
-test("the way back", async () => {
+test("a volume is copied back to a local file", async () => {
   const wanted = content();
   writeFileSync(file("volume"), wanted);
   const source = await RemoteVolume.open(startPod(file("volume"), "read"), 0);
@@ -160,7 +160,7 @@ test("a volume that may only be read is not written to", async () => {
   expect(readFileSync(file("volume")).every((byte) => byte === 0)).toBe(true);
 });
 
-test("who speaks something else is told so", async () => {
+test("a client with another protocol gets an error", async () => {
   const volume = startPod(file("source"), "read");
   let said = Buffer.alloc(0);
   volume.onOutput((part) => (said = Buffer.concat([said, part])));

@@ -1,6 +1,6 @@
 /**
- * Makes one disk equal to another, block by block: hashes are compared, and only what differs is sent. So it may be broken off at any
- * moment and started again: what arrived stays, and what did not is found.
+ * Block-level sync of two disks: compares hashes and sends only the blocks that differ. It can be interrupted and
+ * restarted at any time.
  */
 import { createHash } from "node:crypto";
 import { VOLUME_BLOCK_BYTES } from "../core/volume-frames.ts";
@@ -34,18 +34,18 @@ export type CopyProgress = {
   readonly sentBytes: number;
 };
 
-/** How many blocks one request covers, and how many requests are under way: this limits the memory, and hides the round trip. */
+/** How many blocks one request covers, and how many requests are in flight: this limits the memory, and hides the round trip. */
 const BATCH_BLOCKS = 8;
 const BATCH_BYTES = BATCH_BLOCKS * VOLUME_BLOCK_BYTES;
 const BATCHES_UNDER_WAY = 3;
-/** Progress is told after each batch, and this often on a line so slow that a batch takes longer. */
+/** Progress is reported after each batch, and at this interval if a batch takes longer. */
 const TELL_EVERY_MS = 2_000;
 
 const hashOf = (content: Uint8Array): Buffer => createHash("sha256").update(content).digest();
 const hashZeros = (bytes: number): Buffer => hashOf(Buffer.alloc(bytes));
 const BLOCK_OF_ZEROS = hashZeros(VOLUME_BLOCK_BYTES);
 
-/** How much was sent. When it comes back everything is on the target's disk. */
+/** Resolves with the totals once the target is flushed. */
 export async function copyBlocks({ source, target, signal, onProgress }: BlockCopy): Promise<CopyProgress> {
   let [nextAt, doneBytes, sentBytes] = [0, 0, 0];
   const allBytes = source.bytes;
@@ -88,7 +88,7 @@ async function copyBatch(
     const bytes = Math.min(VOLUME_BLOCK_BYTES, source.bytes - at);
     const isWhole = bytes === VOLUME_BLOCK_BYTES;
     const zeros = isWhole ? BLOCK_OF_ZEROS : hashZeros(bytes);
-    // The target's last block may be longer than the source's, and then its hash says nothing: it is sent.
+    // If the target's last block is longer than the source's, the hashes are not comparable and the block is sent.
     const has = target.isEmpty ? zeros : isWhole || target.bytes === source.bytes ? present[index] : undefined;
     const differs = has?.equals(hash) !== true;
     if (differs) {

@@ -1,8 +1,8 @@
 /**
- * Copies the disks of a guest out of their volumes.
+ * Copies a guest's disks out of their volumes.
  *
- * Read is the volume of the side that runs the guest, or ran it last: its disk holds every write, the other's what was acknowledged.
- * Of a guest that runs the disk is copied until little is left, then the guest is paused, compared from end to end, and let go.
+ * It reads from the side that runs the guest or ran it last, because the other has only the acknowledged writes. A
+ * running guest is pre-copied until few changes remain, then paused, compared in full, and resumed.
  */
 import { machineNameOf } from "../../api/recover-from.ts";
 import { type ShownVm } from "../../cluster/core/objects/vm-views.ts";
@@ -33,7 +33,7 @@ export type FoundExport = {
   readonly side: CurrentSide;
   /** The guest's spec, written as in a VirtualMachine. */
   readonly machine: Json;
-  /** The disks that are wanted. */
+  /** The disks to export. */
   readonly disks: readonly GuestDisk[];
 };
 
@@ -66,7 +66,7 @@ async function readMachine(session: TransferSession, { metadata, spec }: ShownVm
   return found?.spec ?? {};
 }
 
-/** Calls `copy` with the place where a disk of that size is kept, which has whatever arrived in earlier passes and attempts. */
+/** Calls `copy` with the destination of a disk, which retains the data of earlier passes and attempts. */
 export type DiskKeeper = (
   disk: string,
   bytes: number,
@@ -77,11 +77,11 @@ export type Copying = FoundExport & {
   /** The image of the pods that hold the volumes. */
   readonly image: string;
   readonly keep: DiskKeeper;
-  /** Is told when the guest has been paused, and when it runs again. */
+  /** Called when the guest is paused or resumed. */
   readonly onPause?: (isPaused: boolean) => void;
 };
 
-/** Comes back when the keeper has all disks as they were at one moment. */
+/** Resolves when the destination has a consistent copy of all disks. */
 export async function copyDisks(session: TransferSession, copying: Copying): Promise<void> {
   const { vm, side, disks } = copying;
   const targets: OneCopy[] = [];
@@ -168,7 +168,7 @@ async function copyPaused(session: TransferSession, copying: Copying, targets: r
     copying.onPause?.(false);
   }
   await assertSameSide(session, copying);
-  terminal.say(`the guest stood still for ${((performance.now() - pausedAtMs) / 1_000).toFixed(1)} s`);
+  terminal.say(`the VM was paused for ${((performance.now() - pausedAtMs) / 1_000).toFixed(1)} s`);
 }
 
 async function copyAll(session: TransferSession, targets: readonly OneCopy[]): Promise<number> {
@@ -184,15 +184,15 @@ async function resume(session: TransferSession, copying: Copying): Promise<void>
   const patient = { ...session, call: {} };
   const { side, vm } = copying;
   await command(patient, side, "unpause").catch(async (cause: unknown) => {
-    // A takeover has let it go on.
+    // A takeover may have resumed it.
     await assertSameSide(patient, copying);
     const { namespace, name } = side.vmi;
-    const says = `${vm.metadata.name} is still paused: let it go on with: virtctl unpause vmi ${name} -n ${namespace}`;
+    const says = `${vm.metadata.name} is still paused: resume it with: virtctl unpause vmi ${name} -n ${namespace}`;
     throw new CliFailure("Failed", says, { cause });
   });
 }
 
-/** Lets a guest go on that an earlier attempt may have left paused. KubeVirt refuses that for one that is not paused. */
+/** Resumes a guest that an earlier attempt may have left paused. KubeVirt refuses that for one that is not paused. */
 export async function endPause(session: TransferSession, side: CurrentSide): Promise<void> {
   await command(session, side, "unpause").catch((error: unknown) => {
     if (!hasKubeCode(error, "Conflict", "Refused", "NotFound")) {
@@ -206,7 +206,7 @@ async function assertSameSide(session: TransferSession, { vm: { metadata, status
   const now = await readVm(session, metadata.namespace ?? "", metadata.name);
   const node = now.status?.primary?.node;
   if (node !== side.node || now.status?.term !== status?.term) {
-    const says = `${metadata.name} has changed sides while its disk was read (it is on ${node ?? "none"} now)`;
+    const says = `${metadata.name} has moved to another node while its disk was read (it is on ${node ?? "none"} now)`;
     throw new CliFailure("Refused", `${says}: start the same command again, which reads what differs`);
   }
 }

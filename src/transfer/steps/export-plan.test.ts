@@ -58,7 +58,7 @@ function said(vm: ShownVm, pair: Known<ShownPair>, isLive: boolean): string {
   }
 }
 
-describe("the side whose disk counts", () => {
+describe("the side with the current disk", () => {
   test.each<{ when: string; vm: ShownVm; pair: Known<ShownPair>; isLive: boolean; says: Names }>([
     {
       when: "it runs",
@@ -187,7 +187,7 @@ describe("the volumes of its disks", () => {
     expect(list(first, vm, pair)).toEqual([`system shop/system-${markA}`, `data shop/data-${markA}`]);
   });
 
-  test("who may not read the notes knows the replacement of an adopted VirtualMachine by its name", () => {
+  test("without access to the notes, the replacement of an adopted VirtualMachine is recognized by its name", () => {
     const replacement = { node: "node-b", vmi: { namespace: "shop", name: `web-${markB}` } };
     expect(list(replacement, adopted)).toEqual([`system shop/system-${markB}`, `data shop/data-${markB}`]);
   });
@@ -232,7 +232,7 @@ describe("the volumes of its disks", () => {
   });
 });
 
-test("the format is that of the file's name, unless told", () => {
+test("the format is that of the file's name, unless specified", () => {
   const ends = ["a.img", "a.RAW", "a.qcow2", "a.vmdk", "a.b.ova"].map((path) => parseExportFormat(path, undefined));
   expect(ends).toEqual(["raw", "raw", "qcow2", "vmdk", "ova"]);
   expect(parseExportFormat("disk", "vmdk")).toBe("vmdk");
@@ -247,6 +247,6 @@ test.each<{ domain: Json; cores: number }>([
   { domain: { cpu: { sockets: 2, cores: 3, threads: 2 } }, cores: 12 },
   { domain: { resources: { requests: { cpu: "3500m" } } }, cores: 4 },
   { domain: { cpu: { cores: 2 }, resources: { limits: { cpu: 8 } } }, cores: 2 },
-])("an OVA has the processors that KubeVirt gives the guest: $cores", ({ domain, cores }) => {
+])("an OVA has the CPUs that KubeVirt gives the guest: $cores", ({ domain, cores }) => {
   expect(describeOvaMachine("web", { template: { spec: { domain } } }).cores).toBe(cores);
 });

@@ -34,37 +34,34 @@ export function decideCurrentSide(vm: ShownVm, pair: Known<ShownPair>, isLive: b
   if (primary !== undefined) {
     if (!isLive) {
       const says = `${name} runs on ${primary.node}, and its disk changes while it is read`;
-      throw new CliFailure(
-        "Refused",
-        `${says}: shut the guest down from inside, or say --live (help export says what that means)`,
-      );
+      throw new CliFailure("Refused", `${says}: shut the VM down from inside, or use --live (see help export)`);
     }
     return { ...primary, isRunning: true };
   }
   if (pair.tag === "unknown") {
-    const says = `which side ${name} ran on last stands in its GuestPair, which you may not read (${pair.why})`;
+    const says = `the node that ${name} last ran on is recorded in its GuestPair, which you may not read (${pair.why})`;
     throw new CliFailure("Refused", `${says}: let an administrator export it, or start it and export it with --live`);
   }
   const found = findEndedSide(valueOr(pair, undefined));
   if (found === undefined) {
     const ready = findVmCondition(vm, "Ready");
-    const says = `${name} neither runs nor was shut down in order (${ready?.message ?? "nothing is known of it"})`;
+    const says = `${name} is not running and was not shut down cleanly (${ready?.message ?? "its state is unknown"})`;
     throw new CliFailure("Refused", `${says}; see: kubectl twinrun describe ${name}`);
   }
   return { ...found, isRunning: false };
 }
 
-/** What a user confirms before a guest that runs is exported. */
+/** The confirmation prompt for a live export. */
 export const askPause = (name: string, { vmi }: CurrentSide): Question => ({
   explains: [
-    `${name} runs. It is paused while its disk is compared from end to end for the last time, then it goes on.`,
-    "What is written is what a loss of power at that moment would leave: the guest's file systems were not asked to be ready.",
-    `Should this program be killed meanwhile: virtctl unpause vmi ${vmi.name} -n ${vmi.namespace}`,
+    `${name} is running. It is paused for a final comparison of its entire disk, and then resumes.`,
+    "The export is crash-consistent, as after a power loss: the guest's file systems are not frozen.",
+    `If this command is killed meanwhile: virtctl unpause vmi ${vmi.name} -n ${vmi.namespace}`,
   ],
   asks: `Pause ${name} for that long?`,
 });
 
-/** If both sides say in the same term that the guest has ended, the owner in the quorum's record had it last. */
+/** If both sides report a shutdown in the same term, the owner in the quorum record ran the guest last. */
 function findEndedSide(pair: ShownPair | undefined): Pick<CurrentSide, "node" | "vmi"> | undefined {
   const reports = pair?.status?.sides ?? [];
   const term = Math.max(0, ...reports.map((report) => report.term));
@@ -146,7 +143,7 @@ function guessIsOrigin({ vmi }: CurrentSide, vm: ShownVm): boolean {
   return vmi.namespace === vm.metadata.namespace && (!isAdopted(vm) || vmi.name === machineNameOf(vm));
 }
 
-/** The ones that are wanted: all for an OVA, else one. Throws Refused if zeros might be exported in the place of one of them. */
+/** Selects all disks for an OVA, else one. Throws Refused if one of them may be empty on this side. */
 export function chooseDisks(
   disks: readonly GuestDisk[],
   wanted: string | undefined,
@@ -157,8 +154,8 @@ export function chooseDisks(
   if (disk !== undefined) {
     const says = `disk ${disk} is read-only, so it was not copied to ${mayBeEmptyOn ?? ""} and may be empty there`;
     const remedy =
-      "export the guest on the node that it was first started on; if that side was replaced, " +
-      "export the other disks with --disk, and take this one from where it came from";
+      "export the VM on the node that it was first started on; if that replica was replaced, " +
+      "export the other disks with --disk, and take this one from its original source";
     throw new CliFailure("Refused", `${says}: ${remedy}`);
   }
   return chosen;
@@ -171,14 +168,13 @@ function findWantedDisks(
 ): readonly GuestDisk[] {
   const names = disks.map(({ disk }) => disk).join(", ");
   if (disks.length === 0) {
-    throw new CliFailure(
-      "Refused",
-      "the guest has no disk on a volume; what lives in its pods cannot be exported",
-    ).withSubcode("NoDisk");
+    throw new CliFailure("Refused", "the VM has no disk on a volume; ephemeral disks cannot be exported").withSubcode(
+      "NoDisk",
+    );
   }
   if (wanted === undefined) {
     if (disks.length > 1 && !isOva) {
-      throw usageWrong(`the guest has several disks (${names}): name one with --disk, or write an OVA`);
+      throw usageWrong(`the VM has several disks (${names}): name one with --disk, or write an OVA`);
     }
     return disks;
   }
@@ -209,7 +205,7 @@ export function parseExportFormat(path: string, given: string | undefined): Expo
   return format;
 }
 
-/** What an OVF says of a guest. `machine` is the guest's spec, written as in a VirtualMachine. */
+/** Describes a guest for an OVF. `machine` is the guest's spec, written as in a VirtualMachine. */
 export function describeOvaMachine(name: string, machine: Json): OvaMachine {
   const instance = completeInstance(readObject(machine, "template", "spec"));
   const domain = readObject(instance, "domain");

@@ -1,6 +1,6 @@
 /**
- * What a guest's disks and network cards are attached to. A system finds its disk by the drivers and names that it had, so the disk
- * stays on the bus of the OVF where KubeVirt has that bus.
+ * Selects the disk bus and NIC model of an imported VM. The guest OS depends on its existing drivers and device names,
+ * so the OVF's bus is kept if KubeVirt supports it.
  */
 import { type OvfExtra } from "../core/ovf-extras.ts";
 import { type OvfMachine } from "../core/ovf.ts";
@@ -15,24 +15,24 @@ type GivenHardware = { readonly diskBus: string | undefined; readonly nicModel: 
 type Hardware = {
   readonly diskBus: DiskBus;
   readonly nicModel: NicModel;
-  /** What of the OVF's machine becomes otherwise here. */
+  /** Warnings about differences from the OVF. */
   readonly notes: readonly string[];
 };
 
 /** A system that needs one of these fails only when it boots, after the copy, and does not say why. */
 const LEFT_OUT: Readonly<Record<OvfExtra, string>> = {
-  tpm: "the OVF's machine has a TPM, and a protected guest has none: a disk that the TPM unlocks (BitLocker) asks for its recovery key",
-  secureBoot: "the OVF's machine has Secure Boot, which is off here",
+  tpm: "the OVF's VM has a TPM, and a protected VM has none: a disk that the TPM unlocks (BitLocker) asks for its recovery key",
+  secureBoot: "the OVF's VM has Secure Boot, which is off here",
   cdImage:
-    "the CD in the drive of the OVF's machine is not imported: if the guest needs it, add it as a volume in a --template",
+    "the CD in the drive of the OVF's VM is not imported: if the guest needs it, add it as a volume in a --template",
   properties:
     "the OVF asks for properties, such as addresses or passwords, and the guest is not given them: set them in the guest, or by " +
     "cloud-init in a --template",
   macAddresses:
-    "the cards get other MAC addresses than the OVF names: to keep those, write the interfaces into a --template",
+    "the NICs get different MAC addresses than in the OVF: to keep those, write the interfaces into a --template",
 };
 
-/** Throws UsageWrong for what `given` names and KubeVirt does not have. */
+/** Throws UsageWrong for unsupported values in `given`. */
 export function chooseHardware(given: GivenHardware, machine: OvfMachine | undefined): Hardware {
   const ofOvf = chooseDiskBus(machine);
   const isWindows = machine?.isWindows === true;
@@ -43,9 +43,7 @@ export function chooseHardware(given: GivenHardware, machine: OvfMachine | undef
     notes: [
       ...(given.diskBus === undefined && ofOvf.note !== undefined ? [ofOvf.note] : []),
       ...(given.nicModel === undefined && hasCards
-        ? [
-            "the network cards are e1000e, for which Windows has a driver (--nic-model virtio is faster, with virtio drivers)",
-          ]
+        ? ["the NICs are e1000e, for which Windows has a driver (--nic-model virtio is faster, with virtio drivers)"]
         : []),
       ...(machine?.extras ?? []).map((extra) => LEFT_OUT[extra]),
     ],

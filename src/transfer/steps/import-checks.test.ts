@@ -1,4 +1,4 @@
-/** What an import asks of the cluster before it reads a disk. */
+/** Preflight checks of an import. */
 import { expect, test } from "@jest/globals";
 import { type Names, textWith } from "../../../test/fixtures/messages.ts";
 import { buildObject, buildWorkload } from "../../../test/fixtures/ui/doctor-facts.ts";
@@ -19,7 +19,7 @@ type Case = {
   readonly objects?: readonly KubeObject[];
   /** Kinds that the user may not list. */
   readonly hidden?: readonly string[];
-  /** What the API server says when an object of a kind is made. */
+  /** The API server's error for the creation of each kind. */
   readonly refusals?: Readonly<Record<string, KubeFailure>>;
   readonly says: Names;
 };

@@ -1,4 +1,4 @@
-/** Asks the cluster whether it would take what an import is to make, before anything is read or copied. */
+/** Import preflight: checks that the cluster would accept the planned objects, before anything is read or copied. */
 import { type Workload } from "../../cluster/core/objects/pod-views.ts";
 import { listFlagValues } from "../../cluster/core/objects/workloads.ts";
 import { hasKubeCode } from "../../platform/kube/kube-failure.ts";
@@ -27,7 +27,7 @@ export async function assertAcceptable(session: TransferSession, wish: ImportSpe
   await tryInstance(session, plan.vm);
 }
 
-/** The same for a volume without a machine, which is made for `node` if one is given. */
+/** Preflight for a standalone volume, created for `node` if one is given. */
 export async function assertVolumeAcceptable(
   session: TransferSession,
   { object }: PlannedVolume,
@@ -39,7 +39,7 @@ export async function assertVolumeAcceptable(
   await tryCreating(session, object);
 }
 
-/** Who may not list nodes is believed. */
+/** Skipped if the user may not list nodes. */
 async function assertNodes(session: TransferSession, names: readonly string[]): Promise<void> {
   const nodes = valueOr(await ask(listObjects<KubeObject>(session, kinds.node)), []).map(
     ({ metadata }) => metadata.name,
@@ -58,7 +58,7 @@ async function assertNetworks(session: TransferSession, vm: KubeObject, own: str
     const found = await ask(listObjects<KubeObject>(session, kinds.network, { namespace }));
     const there = valueOr(found, []).map(({ metadata }) => metadata.name);
     if (found.tag !== "unknown" && !there.includes(name)) {
-      const others = there.length === 0 ? "none is there" : `there are: ${there.join(", ")}`;
+      const others = there.length === 0 ? "there are none" : `there are: ${there.join(", ")}`;
       throw new CliFailure(
         "Refused",
         `there is no NetworkAttachmentDefinition ${name} in namespace ${namespace} (${others}): create it, or name another ` +
@@ -72,13 +72,13 @@ async function assertNetworks(session: TransferSession, vm: KubeObject, own: str
   }
   const refusal = sayRefusal(listNetworkObstacles(spec, own, (key) => attachments.get(key)));
   if (refusal !== undefined && !allowsNetworkLoss(vm)) {
-    throw new CliFailure("Refused", `the guest could not be protected: ${refusal}`);
+    throw new CliFailure("Refused", `the VM could not be protected: ${refusal}`);
   }
 }
 
 /**
- * An API server takes a claim of any class, which then waits for ever. A class need not be an object if volumes that
- * were made by hand name it; a user who may not list both is believed.
+ * The API server accepts a claim of any class, which then stays pending. A class need not exist as an object if static
+ * volumes name it. Skipped if the user may not list both.
  */
 async function assertStorageClasses(session: TransferSession, wanted: readonly string[]): Promise<void> {
   if (wanted.length === 0) {
@@ -94,7 +94,7 @@ async function assertStorageClasses(session: TransferSession, wanted: readonly s
   const ofVolumes = valueOr(volumes, []).map((volume) => readText(volume, "spec", "storageClassName"));
   const missing = others.find((name) => !ofVolumes.includes(name));
   if (volumes.tag === "known" && missing !== undefined) {
-    const there = names.length === 0 ? "none is there" : `there are: ${names.join(", ")}`;
+    const there = names.length === 0 ? "there are none" : `there are: ${names.join(", ")}`;
     throw new CliFailure(
       "Refused",
       `there is no StorageClass ${missing} (${there}): name another with --storage-class`,
@@ -108,7 +108,7 @@ async function findHookMode(session: TransferSession): Promise<string | undefine
   return listFlagValues(valueOr(found, []), "operator", "hook-mode")[0];
 }
 
-/** What is there already is looked at where it is used, and a kind that is missing where it is made. */
+/** Existing objects and missing kinds are handled by later steps. */
 async function tryCreating({ cluster, call, invocation }: TransferSession, object: KubeObject): Promise<void> {
   await cluster.create(object, { ...call, dryRun: true }).catch((error: unknown) => {
     const isDry = invocation.switches.has("dry-run");
@@ -118,7 +118,10 @@ async function tryCreating({ cluster, call, invocation }: TransferSession, objec
   });
 }
 
-/** KubeVirt judges the instance that the operator will make. Only its refusal counts: users need no right to make instances. */
+/**
+ * Has KubeVirt validate the VMI that the operator will create. Other errors are ignored: users need no permission to
+ * create VMIs.
+ */
 async function tryInstance({ cluster, call }: TransferSession, vm: KubeObject): Promise<void> {
   const spec = readObject(vm, "spec", "virtualMachineTemplate", "spec", "template", "spec");
   const { name, namespace } = vm.metadata;
@@ -130,7 +133,7 @@ async function tryInstance({ cluster, call }: TransferSession, vm: KubeObject): 
   };
   await cluster.create(instance, { ...call, dryRun: true }).catch((error: unknown) => {
     if (hasKubeCode(error, "Refused") && !/dry.?run/i.test(error.message)) {
-      throw new CliFailure("Refused", `KubeVirt would not take the guest: ${error.message}`, { cause: error });
+      throw new CliFailure("Refused", `KubeVirt would reject the VM: ${error.message}`, { cause: error });
     }
   });
 }

@@ -115,7 +115,7 @@ test("[import-plain-claim] the volume is a plain claim with an access mode, of t
   expect(readPath(vm, "spec", "storage", "second")).toEqual({ storageClassName: "fast" });
 });
 
-test("[import-ovf-settings] what an OVF says, and what the command line says against it", () => {
+test("[import-ovf-settings] the OVF's settings, and overrides from the command line", () => {
   const flags = ["--network", "lan", "--cpus", "2", "--disk-bus", "sata", "--nic-model", "e1000e"];
   const { vm, volumes } = plan({ machine: ovf, flags, disksCount: 2 });
   expect(volumes.map(({ claim }) => claim)).toEqual(["web-server-01-disk", "web-server-01-disk2"]);
@@ -161,22 +161,22 @@ describe("[import-ovf-hardware] hardware that the OVF names", () => {
     expect(said).toEqual(says === undefined ? [] : [textWith(says)]);
   });
 
-  test("Windows gets a card that it has a driver for", () => {
+  test("Windows gets a NIC that it has a driver for", () => {
     const { vm } = plan({ machine: { ...ovf, isWindows: true }, flags: ["--network", "lan"] });
     expect(readPath(vm, ...instancePath, "domain", "devices", "interfaces")).toMatchObject([{ model: "e1000e" }]);
   });
 
-  test("what the guest will not have is said", () => {
+  test("unsupported features are reported", () => {
     const { notes } = plan({ machine: { ...ovf, extras: ["tpm", "properties"] }, flags: ["--network", "lan"] });
     expect(notes).toEqual([textWith("TPM"), expect.stringMatching(/properties.*--template/)]);
   });
 
-  test("cards that get no network are said", () => {
+  test("NICs without a network are reported", () => {
     const { notes } = plan({ machine: { ...ovf, networks: ["Office", "Backup"] }, flags: ["--network", "lan"] });
     expect(notes).toEqual([textWith("2", "Office", "Backup", "1")]);
   });
 
-  test("the size that was taken of several is said", () => {
+  test("the selected configuration is reported", () => {
     const configuration = { chosen: "usual", all: ["tiny", "usual"] };
     const { notes } = plan({ machine: { ...ovf, configuration }, flags: ["--network", "lan"] });
     expect(notes).toEqual([textWith("tiny, usual", "--configuration")]);
@@ -188,7 +188,7 @@ test("a name with letters that names of objects cannot have", () => {
   expect(vm.metadata.name).toBe("prufstand-no-1");
 });
 
-/** The least volume in which ext4 (mkfs.ext4 -m0) leaves room for the disk, in MiB, as measured. */
+/** The smallest volume on which ext4 (mkfs.ext4 -m0) has space for the disk, in MiB, as measured. */
 test.each([
   { disk: 1, least: 3 },
   { disk: 64, least: 74 },

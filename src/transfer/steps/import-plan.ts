@@ -27,13 +27,13 @@ const MEMORY_BYTES_MIN = 1_000_000;
 export type ImportSpec = {
   readonly name: string;
   readonly namespace: string;
-  /** The two, the first of which gets the volumes. */
+  /** Both nodes. The volumes are created on the first. */
   readonly nodes: readonly string[];
   readonly cores: number | undefined;
   readonly memory: string | undefined;
-  /** `pod`, or a NetworkAttachmentDefinition; undefined where nothing was said. */
+  /** `pod`, or a NetworkAttachmentDefinition; undefined if not specified. */
   readonly networks: readonly string[] | undefined;
-  /** Undefined where the template's counts. */
+  /** Undefined if the template sets it. */
   readonly firmware: "bios" | "efi" | undefined;
   readonly diskBus: DiskBus;
   readonly nicModel: NicModel;
@@ -42,7 +42,7 @@ export type ImportSpec = {
   readonly isModelGiven: boolean;
   readonly storageClass: string | undefined;
   readonly sizeBytes: number | undefined;
-  /** What of the OVF's machine becomes otherwise here. */
+  /** Warnings about differences from the OVF. */
   readonly notes: readonly string[];
   /** The manifest of a ProtectedVM to start from. */
   readonly template: Json;
@@ -61,7 +61,7 @@ export type ImportPlan = {
   readonly notes: readonly string[];
 };
 
-/** What is known besides the command line: the machine of the OVF, and the template. */
+/** Inputs besides the command line: the OVF and the template. */
 export type ImportBasis = {
   readonly namespace: string;
   readonly machine: OvfMachine | undefined;
@@ -75,7 +75,7 @@ export function parseTemplate(object: unknown, path: string): Json {
     object["kind"] !== "ProtectedVM" ||
     readPath(object, "spec", "virtualMachineTemplate") === undefined
   ) {
-    throw usageWrong(`--template must be a ProtectedVM with virtualMachineTemplate; ${path} is none`);
+    throw usageWrong(`--template must be a ProtectedVM with virtualMachineTemplate; ${path} is not`);
   }
   return object;
 }
@@ -112,7 +112,7 @@ function parseFirmware(given: string | undefined, { machine, template }: ImportB
     : parseChoice("firmware", given, ["bios", "efi"] as const, machine?.isEfi === true ? "efi" : "bios");
 }
 
-/** What the template says of the hard disk of this name. */
+/** Finds the template's hard disk of this name. */
 const findOwnDisk = (template: Json, name: string): Json | undefined =>
   readObjects(template, ...INSTANCE_PATH, "domain", "devices", "disks").find(
     (own) => own["name"] === name && (own["cdrom"] ?? own["lun"]) === undefined,
@@ -122,7 +122,7 @@ function describeLostCards(given: string | undefined, machine: OvfMachine | unde
   const [count, cards] = [given?.split(",").length ?? Infinity, machine?.networks ?? []];
   return count < cards.length
     ? [
-        `the OVF's machine has ${cards.length} network cards (${cards.join(", ")}), and the guest gets ${count}: ` +
+        `the OVF's VM has ${cards.length} NICs (${cards.join(", ")}), and the imported VM gets ${count}: ` +
           "--network takes a network for each",
       ]
     : [];
@@ -134,13 +134,13 @@ function describeConfiguration(machine: OvfMachine | undefined): readonly string
     return [];
   }
   const { chosen, all } = configuration;
-  return [`the OVF has the configurations ${all.join(", ")}: taken is ${chosen} (--configuration takes another)`];
+  return [`the OVF has the configurations ${all.join(", ")}: using ${chosen} (--configuration selects another)`];
 }
 
 function requireName(given: string | undefined, { machine, template }: ImportBasis): string {
   const name = given ?? readText(template, "metadata", "name") ?? makeName(machine?.name);
   if (name === undefined) {
-    throw usageWrong("import needs --name NAME, what the ProtectedVM is to be called");
+    throw usageWrong("import needs --name NAME, the name of the ProtectedVM");
   }
   return name;
 }
@@ -158,7 +158,7 @@ function parseSizeOfMachine({ cores, memory }: SizeOfMachine, { machine, templat
   };
 }
 
-/** KubeVirt counts processors by the resources only where nothing else names a number. */
+/** KubeVirt derives the CPU count from the resources only if no topology is set. */
 function chooseCores(domain: Json, ofOvf: number | undefined): number | undefined {
   if (["sockets", "cores", "threads"].some((part) => readPath(domain, "cpu", part) !== undefined)) {
     return undefined;
@@ -181,7 +181,7 @@ function makeName(given: string | undefined): string | undefined {
 
 function requireMemory(memory: string | undefined): string {
   if (memory === undefined) {
-    throw usageWrong("import needs --memory SIZE, as in --memory 2Gi: a disk does not say how much its machine had");
+    throw usageWrong("import needs --memory SIZE, as in --memory 2Gi: a disk does not record its VM's memory size");
   }
   return memory;
 }
@@ -192,7 +192,7 @@ function parseNodes(given: string | undefined, template: Json): readonly string[
   const names = given?.split(",").map((node) => node.trim()) ?? (Array.isArray(own) ? (own as string[]) : []);
   if (names.length !== 2 || names.includes("") || names[0] === names[1]) {
     throw usageWrong(
-      `import needs --nodes A,B, two different nodes: the volumes are made for the first; found "${names.join(",")}"`,
+      `import needs --nodes A,B, two different nodes: the volumes are created on the first; found "${names.join(",")}"`,
     );
   }
   return names;
@@ -221,14 +221,14 @@ function parseNetworks(
   const wanted = machine?.networks ?? [];
   if (names === undefined && !hasOwn && wanted.length > 0) {
     throw usageWrong(
-      `the OVF's machine has ${wanted.length} network cards (${wanted.join(", ")}): name a network of this cluster for each ` +
+      `the OVF's VM has ${wanted.length} NICs (${wanted.join(", ")}): name a network of this cluster for each ` +
         "with --network NAME,... (a NetworkAttachmentDefinition, or pod)",
     );
   }
   return names ?? (hasOwn ? undefined : ["pod"]);
 }
 
-/** Pure: the same wish makes the same objects. */
+/** Pure and deterministic. */
 export function planImport(wish: ImportSpec, disks: readonly PlannedDisk[]): ImportPlan {
   const volumes = disks.map((planned, index) => {
     const disk = index === 0 ? "disk" : `disk${index + 1}`;
@@ -240,7 +240,7 @@ export function planImport(wish: ImportSpec, disks: readonly PlannedDisk[]): Imp
   return { volumes, vm, notes: [...wish.notes, ...judgeGuest(vm, undefined)] };
 }
 
-/** Returns what limits the protection of the planned guest. Throws Refused for what the operator would refuse. */
+/** Returns warnings about the planned guest's protection. Throws Refused for anything that the operator would refuse. */
 export function judgeGuest(vm: KubeObject, hookMode: string | undefined): readonly string[] {
   const obstacles = listTemplateObstacles(
     readObject(vm, "spec", "virtualMachineTemplate", "spec", "template"),
@@ -248,18 +248,18 @@ export function judgeGuest(vm: KubeObject, hookMode: string | undefined): readon
   );
   const refusal = sayRefusal(obstacles);
   if (refusal !== undefined) {
-    throw new CliFailure("Refused", `the guest could not be protected: ${refusal}`);
+    throw new CliFailure("Refused", `the VM could not be protected: ${refusal}`);
   }
   return obstacles.map(({ message, remedy }) => `${message}; ${remedy}`);
 }
 
-/** Of the command line or the template: KubeVirt would refuse the guest only once its disks are copied. */
+/** Checked early, because KubeVirt would reject the guest only after its disks are copied. */
 function assertMemory(instance: Json): void {
   const memory = readText(instance, "domain", "memory", "guest");
   const bytes = memory === undefined ? undefined : parseQuantity(memory);
   if (memory !== undefined && (bytes === undefined || bytes < MEMORY_BYTES_MIN)) {
-    const says = bytes === undefined ? "is no size" : `is ${bytes} bytes`;
-    throw usageWrong(`the guest's memory must be a size such as 2Gi or 512Mi, and ${memory} ${says}: give --memory`);
+    const says = bytes === undefined ? "is not a size" : `is ${bytes} bytes`;
+    throw usageWrong(`the VM's memory must be a size such as 2Gi or 512Mi, and ${memory} ${says}: give --memory`);
   }
 }
 
@@ -278,7 +278,7 @@ export function decideCopy({ volume, claim, pods, isOverwriting }: FoundVolume):
   if (user !== undefined) {
     throw new CliFailure(
       "Refused",
-      `pod ${user.metadata.name} uses volume ${volume.claim}: give another --name, or end what it belongs to first`,
+      `pod ${user.metadata.name} uses volume ${volume.claim}: give another --name, or stop its workload first`,
     );
   }
   const imported = claim?.metadata.annotations?.[IMPORTED_ANNOTATION];
@@ -298,7 +298,7 @@ type LoneVolume = {
   readonly disks: readonly PlannedDisk[];
 };
 
-/** A volume without a machine, as for an ISO. Throws UsageWrong. */
+/** A volume without a VM, as for an ISO. Throws UsageWrong. */
 export function planLoneVolume({ texts }: TransferFlags, { namespace, disks }: LoneVolume): PlannedVolume {
   const [claim = "", [disk]] = [texts.get("name"), disks];
   if (!/^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$/.test(claim)) {
@@ -372,7 +372,7 @@ function buildDisk({ template, diskBus, isBusGiven }: ImportSpec, name: string, 
   return isBusGiven ? mergeJson(disk, bus) : disk;
 }
 
-/** A merge patch for the template's domain: null takes away what would be multiplied with the cores. */
+/** A merge patch for the template's domain. Null removes sockets and threads, which would multiply the cores. */
 function buildMachine(wish: ImportSpec): Json {
   const { cores, memory } = wish;
   return {

@@ -1,4 +1,4 @@
-/** A volume in the cluster as a disk of blocks: the program's end of the conversation in src/transfer/core/volume-frames.ts. */
+/** Volume protocol client (src/transfer/core/volume-frames.ts): block access to a volume in the cluster. */
 import { KubeFailure } from "../../platform/kube/kube-failure.ts";
 import { type PodStream } from "../../platform/kube/pod-stream.ts";
 import {
@@ -15,7 +15,7 @@ import { CliFailure } from "../../lib/cli-failure.ts";
 
 type Waiting = { readonly resolve: (answer: VolumeFrame) => void; readonly reject: (error: Error) => void };
 
-/** A pod that says nothing for so long is not there any more. */
+/** A pod that does not respond within this time is considered gone. */
 const ANSWER_MS_MAX = 120_000;
 
 export class RemoteVolume implements BlockStore {
@@ -37,13 +37,13 @@ export class RemoteVolume implements BlockStore {
       .catch((error: unknown) => error)
       .then(
         (error) => {
-          this.#fail(error ?? new VolumeProtocolFailure("the pod has ended the conversation"));
+          this.#fail(error ?? new VolumeProtocolFailure("the pod closed the connection"));
         },
         () => undefined,
       );
   }
 
-  /** `bytes`: how long a file is made at least; 0 leaves it as it is. */
+  /** `bytes`: the minimum size to which a file is extended; 0 leaves it unchanged. */
   static async open(stream: PodStream, bytes: number): Promise<RemoteVolume> {
     const volume = new RemoteVolume(stream);
     const answer = await volume.#ask({ type: "open", offset: 0, payload: encodeNumbers(bytes) });
@@ -116,7 +116,7 @@ export class RemoteVolume implements BlockStore {
         if (frame.type === "failed") {
           throw new CliFailure(
             "Failed",
-            `the pod that holds the volume says: ${Buffer.from(frame.payload).toString()}`,
+            `the pod that holds the volume reports: ${Buffer.from(frame.payload).toString()}`,
           );
         }
         this.#waiting.shift()?.resolve(frame);

@@ -1,6 +1,6 @@
 /**
- * The pod that holds a volume while it is filled or read: Twinrun's own image with src/main/volume.ts, without rights, without a
- * token and without a port. Its name is made from the volume's, so that a command that was broken off finds it again.
+ * Transfer pod: mounts a volume while it is filled or read. It runs src/main/volume.ts from Twinrun's image, without
+ * privileges, token or port. Its name is derived from the volume's, so that an interrupted command finds it again.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { CONTAINER_SECURITY, VOLUME_POD_SECURITY } from "../../cluster/core/objects/security-contexts.ts";
@@ -80,7 +80,7 @@ export function buildTransferPod({ volume, access, image, node }: TransferPod, p
   return pod;
 }
 
-/** --image, else that of the operator, where it may be seen, else `otherwise`. */
+/** Returns --image, else the operator's image if it is readable, else `otherwise`. */
 export async function readTransferImage(session: TransferSession, otherwise?: string): Promise<string> {
   const { invocation, systemNamespace: namespace } = session;
   const labelSelector = "app.kubernetes.io/name=twinrun,app.kubernetes.io/component=operator";
@@ -90,14 +90,14 @@ export async function readTransferImage(session: TransferSession, otherwise?: st
   if (image === undefined) {
     throw new CliFailure(
       "Failed",
-      `the image of Twinrun cannot be found out (no operator can be seen in namespace ${namespace}): name it with --image, as ` +
+      `cannot determine Twinrun's image (no operator is visible in namespace ${namespace}): name it with --image, as ` +
         "`kubectl get deployments --namespace twinrun --output wide` shows it to an administrator",
     );
   }
   return image;
 }
 
-/** Comes back when the pod runs. One of an earlier attempt is used again. */
+/** Resolves when the pod runs. Reuses the pod of an earlier attempt. */
 export async function startTransferPod(session: TransferSession, wish: TransferPod): Promise<void> {
   const { cluster, terminal, signal, call } = session;
   const wanted = buildTransferPod(wish, session.invocation.texts.get("pull-secret"));
@@ -116,7 +116,7 @@ export async function startTransferPod(session: TransferSession, wish: TransferP
       await cluster.remove({ kind: kinds.pod, namespace, name }, { ...call, uid: pod.metadata.uid });
     }
     if (performance.now() > untilMs) {
-      throw new CliFailure("TimedOut", `pod ${name}, which is to hold the volume, does not run: ${state.says}`);
+      throw new CliFailure("TimedOut", `transfer pod ${name} is not running: ${state.says}`);
     }
     terminal.showProgress(`waiting for pod ${name}: ${state.says}`);
     await sleep(LOOK_EVERY_MS, undefined, { signal });
@@ -135,7 +135,7 @@ type PodState = { readonly tag: "running" | "starting" | "ended"; readonly says:
 
 function decidePodState(pod: ShownPod | undefined): PodState {
   if (pod === undefined) {
-    return { tag: "starting", says: "being made" };
+    return { tag: "starting", says: "being created" };
   }
   if (pod.metadata.deletionTimestamp !== undefined) {
     return { tag: "starting", says: "an earlier one is being deleted" };
@@ -150,7 +150,7 @@ function decidePodState(pod: ShownPod | undefined): PodState {
     : { tag: "starting", says: findWaiting(pod, readPath(state, "waiting")) ?? phase };
 }
 
-/** Why the pod does not run yet, in the words of the kubelet or else of the scheduler. */
+/** Returns the kubelet's or the scheduler's reason why the pod is not running yet. */
 function findWaiting({ status }: ShownPod, waiting: unknown): string | undefined {
   const unscheduled = status?.conditions?.find((each) => each.type === "PodScheduled" && each.status === "False");
   return readText(waiting, "message") ?? readText(waiting, "reason") ?? unscheduled?.message;
@@ -165,7 +165,7 @@ export function openVolumeStream(
   return cluster.openPodStream({ namespace, pod: podNameOf(claim), container: CONTAINER, command }, { signal });
 }
 
-/** Comes back when it is gone, so that the volume is free. After ^C it is only asked for. */
+/** Resolves when the pod is gone and the volume is free. After ^C it does not wait. */
 export async function removeTransferPod(session: TransferSession, { namespace, claim }: VolumeRef): Promise<void> {
   const { cluster, signal } = session;
   const ref = { kind: kinds.pod, namespace, name: podNameOf(claim) };

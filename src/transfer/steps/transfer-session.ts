@@ -1,4 +1,4 @@
-/** What an import or an export gets from the command line, or from the web console, whose fields have the names of the flags. */
+/** Context of an import or export, from the CLI or from the web console, whose fields are named like the flags. */
 import { type ClusterReading } from "../../platform/kube/cluster-reading.ts";
 
 type TextFlag =
@@ -25,10 +25,10 @@ export type TransferSession = ClusterReading & {
   readonly invocation: TransferFlags;
   readonly terminal: {
     say(line: string): void;
-    /** Shows what goes on now. `share` is from 0 to 1, where it is known how far that is. */
+    /** Shows the current activity. `share` is the progress from 0 to 1, if known. */
     showProgress(line: string, share?: number): void;
   };
   readonly systemNamespace: string;
-  /** Aborted by ^C, or when the page has gone. */
+  /** Aborted by ^C, or when the page is closed. */
   readonly signal: AbortSignal;
 };

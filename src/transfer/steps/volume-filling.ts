@@ -1,12 +1,12 @@
 /**
- * Makes the volumes of an import and fills them with raw disks.
+ * Creates the volumes of an import and fills them with raw disks.
  *
- * Each step finds what an earlier attempt left: the volume (by its annotation), the pod that holds it, and in the volume whatever
- * had arrived (by hashes). A volume that holds all of its image is marked: a guest may have written to it since, so it is used as it
- * is unless --overwrite says otherwise.
+ * Each step resumes an earlier attempt: it finds the volume by its annotation, the pod by its name, and transferred
+ * data by hashes. A complete volume is annotated and, because a guest may have written to it since, is left unchanged
+ * without --overwrite.
  *
- * The volumes are plain claims, also with CDI. Its upload cannot resume and parses the image in the cluster, and without a CSI driver
- * it does not prepare a blank DataVolume while another pod has the claim.
+ * The volumes are plain claims, even with CDI. Its upload cannot resume and parses the image in the cluster, and
+ * without a CSI driver it does not prepare a blank DataVolume while another pod has the claim.
  */
 import { type ShownPod } from "../../cluster/core/objects/pod-views.ts";
 import { writeBytes } from "../core/image-limits.ts";
@@ -37,7 +37,7 @@ export type VolumeFilling = {
   /** The node for which the volumes are made; any node without it. */
   readonly node: string | undefined;
   readonly fieldManager: string;
-  /** Is called only for the volumes that lack their disk. */
+  /** Called only for volumes that need a copy. */
   readonly openDisk: (index: number) => Promise<SentDisk>;
 };
 
@@ -63,7 +63,7 @@ export async function assertFillable(session: TransferSession, volumes: readonly
   }
 }
 
-/** Comes back when every volume holds its disk, and no pod holds a volume. */
+/** Resolves when every volume holds its disk, and no pod holds a volume. */
 export async function fillVolumes(session: TransferSession, filling: VolumeFilling): Promise<void> {
   for (const [index, volume] of filling.volumes.entries()) {
     if (!(await isToBeCopied(session, volume))) {
@@ -99,7 +99,7 @@ async function fillVolume(
     const patch = { metadata: { uid, annotations: { [IMPORTED_ANNOTATION]: identity } } };
     await cluster.patch({ kind: kinds.claim, namespace, name }, patch, { ...call, fieldManager });
   };
-  // The mark is off while the image is written, so that what is broken off is not taken for whole.
+  // Clear the annotation first, so that an interrupted write does not look complete.
   await markImported(null);
   let sent: CopyProgress;
   try {
@@ -136,7 +136,9 @@ async function findOwnVolume(
   const ofImport = found?.metadata.annotations?.[IMPORT_ANNOTATION];
   if (found !== undefined && ofImport !== object.metadata.annotations?.[IMPORT_ANNOTATION]) {
     const says =
-      ofImport === undefined ? "was not made by an import" : "was made for another image, or this one has changed";
+      ofImport === undefined
+        ? "was not created by an import"
+        : "was created for another image, or this one has changed";
     throw new CliFailure(
       "Refused",
       `there is a volume ${claim} already, and it ${says}: give another --name, or delete it (${kind.plural}) if nobody needs it`,

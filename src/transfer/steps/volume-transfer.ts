@@ -1,4 +1,4 @@
-/** Copies to or from a volume in the cluster, again and again until it is whole: what broke off is taken up where it was. */
+/** Copies to or from a volume in the cluster, with retries that resume an interrupted transfer. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { writeBytes } from "../core/image-limits.ts";
 import { type BlockStore, type CopyProgress } from "./block-copy.ts";
@@ -8,12 +8,12 @@ import { isTransient, openVolumeStream, startTransferPod, type TransferPod } fro
 
 export type Transfer = {
   readonly pod: TransferPod;
-  /** How long the disk in the volume is made at least; 0 leaves it as it is. */
+  /** The minimum size to which the disk is extended; 0 leaves it unchanged. */
   readonly bytes: number;
   readonly copy: (volume: BlockStore, onProgress: (progress: CopyProgress) => void) => Promise<CopyProgress>;
 };
 
-/** Attempts that got nowhere, before it is left to a person. */
+/** Consecutive attempts without progress before the transfer fails. */
 const ATTEMPTS_MAX = 8;
 const PAUSE_MS_MAX = 30_000;
 
@@ -54,7 +54,7 @@ export async function transfer(session: TransferSession, { pod, bytes, copy }: T
 
 const MIB = 2 ** 20;
 
-/** A line of how far it is, and how fast that has been since it began. */
+/** Formats a progress line with the average rate. */
 function trackProgress(show: (line: string, share: number) => void): (progress: CopyProgress) => void {
   const startedAtMs = performance.now();
   return ({ doneBytes, allBytes, sentBytes }) => {

@@ -1,4 +1,4 @@
-/** The pod's end of the conversation in src/transfer/core/volume-frames.ts: answers until the questions end. */
+/** Volume protocol server (src/transfer/core/volume-frames.ts), which runs in the transfer pod. */
 import { type Readable, type Writable } from "node:stream";
 import { messageOf } from "../../lib/failure.ts";
 import {
@@ -18,11 +18,10 @@ export type VolumeServing = {
   readonly access: "read" | "write";
   readonly input: Readable;
   readonly output: Writable;
-  /** Is called at every request. */
   readonly onQuestion: () => void;
 };
 
-/** Resolves to true when the other end has ended the conversation, to false when it had to be told of a failure. */
+/** Resolves to true when the client closes the session, and to false after sending it an error. */
 export async function serveVolume({ path, access, input, output, onQuestion }: VolumeServing): Promise<boolean> {
   const decoder = new VolumeFrameDecoder();
   const server = new VolumeServer(path, access);
@@ -100,7 +99,7 @@ async function answerOpened(volume: RawVolume, question: VolumeFrame): Promise<U
       return NOTHING;
     case "open":
     case "failed":
-      throw new VolumeProtocolFailure(`${type} is no question here`);
+      throw new VolumeProtocolFailure(`${type} is not a valid request here`);
   }
 }
 

@@ -25,9 +25,9 @@ export const FIELD_LABELS = {
 const PHRASES = [
   ["--nodes A,B", "“Primary node” and “Standby node”"],
   ["start the same command again, which", "press “Resume”, which"],
-  [", or say --live (help export says what that means)", ", or go back and export it while it runs"],
+  [", or use --live (see help export)", ", or go back and export it while it runs"],
   ["export it with --live", "export it while it runs"],
-  ["Should this program be killed meanwhile", "Should the console die meanwhile and this page be closed"],
+  ["If this command is killed meanwhile", "Should the console die meanwhile and this page be closed"],
   [" for that long?", " at the end of the copy?"],
   ["which is not beside it", "which is not among the files that you chose"],
 ] as const;
