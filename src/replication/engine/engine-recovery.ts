@@ -185,15 +185,16 @@ export class EngineRecovery {
 
   /** Makes QEMU track the guest's disk writes, to cover periods without an engine. Existing marks are retained. */
   noteUnseenWrites(): void {
-    this.#askQemu("note");
+    this.#askQemu("start");
   }
 
   /** Only the timer renews: two renewals in quick succession would drop writes that are still on their way to this engine. */
-  #askQemu(to: "note" | "renew"): void {
+  #askQemu(action: "start" | "renew"): void {
     if (this.#options.attached.primaryDisks !== undefined && this.source.isBlind) {
       return; // The tracked writes have not been read yet.
     }
-    this.#unseenWrites?.[to]().catch((error: unknown) => {
+    const updated = action === "start" ? this.#unseenWrites?.note() : this.#unseenWrites?.renew();
+    updated?.catch((error: unknown) => {
       const says = "QEMU cannot track the VM's writes: after a failover its disks are compared with the vault";
       this.#options.log.warn({ error }, says);
     });

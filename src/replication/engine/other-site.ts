@@ -126,9 +126,9 @@ export class OtherSite {
     return roleOf(this.#options.side()) === "primary";
   }
 
-  #pass(pass: () => void): void {
+  #pass(action: () => void): void {
     if (this.#start === undefined) {
-      pass();
+      action();
     } else {
       this.keepStill();
     }

@@ -28,10 +28,10 @@ function createStopped(mayRun = (): boolean => true): {
   const world = { disk: "fails" as "fails" | "hangs" | "works", status: "io-error", answersMonitor: true, told: [] };
   const told: string[] = world.told;
   let answered = 100;
-  const faults = { restMs: 0, isIncomplete: false, heal: () => told.push("healed") } as unknown as DiskFaults;
+  const faults = { restMs: 0, isIncomplete: false, heal: () => told.push("repaired") } as unknown as DiskFaults;
   const log = { info: () => undefined, warn: () => undefined } as unknown as Log;
   const complete = (): Promise<void> => Promise.resolve();
-  const stop = new DiskStop({ faults, log, mayRun, complete, onEnded: () => told.push("goes on") });
+  const stop = new DiskStop({ faults, log, mayRun, complete, onEnded: () => told.push("resumed") });
   const execute = (command: string): Promise<unknown> => {
     if (!world.answersMonitor) {
       return Promise.reject(new Error("no answer"));
@@ -63,7 +63,7 @@ test("a guest is resumed repeatedly until its disk responds", async () => {
   expect(world.told).toEqual(["cont", "cont"]);
   world.disk = "works";
   await jest.advanceTimersByTimeAsync(6_000);
-  expect(world.told).toEqual(["cont", "cont", "cont", "healed", "goes on"]);
+  expect(world.told).toEqual(["cont", "cont", "cont", "repaired", "resumed"]);
 });
 
 test("a running guest's disk has not recovered until it completes a request", async () => {
@@ -73,7 +73,7 @@ test("a running guest's disk has not recovered until it completes a request", as
   expect(world.told).toEqual(["cont"]);
   world.disk = "works";
   await jest.advanceTimersByTimeAsync(6_000);
-  expect(world.told).toEqual(["cont", "healed", "goes on"]);
+  expect(world.told).toEqual(["cont", "repaired", "resumed"]);
 });
 
 test("nothing is reported while QEMU does not respond, and the query is retried", async () => {
@@ -84,19 +84,19 @@ test("nothing is reported while QEMU does not respond, and the query is retried"
   expect(world.told).toEqual([]);
   world.answersMonitor = true;
   await jest.advanceTimersByTimeAsync(6_000);
-  expect(world.told).toEqual(["cont", "healed", "goes on"]);
+  expect(world.told).toEqual(["cont", "repaired", "resumed"]);
 });
 
 test("a guest with an incomplete disk stays paused until the missing writes are applied", async () => {
   const told: string[] = [];
-  const faults = { restMs: 0, isIncomplete: true, heal: () => told.push("healed") } as unknown as DiskFaults;
+  const faults = { restMs: 0, isIncomplete: true, heal: () => told.push("repaired") } as unknown as DiskFaults;
   const log = { info: () => undefined, warn: () => undefined } as unknown as Log;
   let isFull = true;
   const complete = (): Promise<void> => {
     told.push(isFull ? "full" : "complete");
     return isFull ? Promise.reject(new Error("ENOSPC")) : Promise.resolve();
   };
-  const stop = new DiskStop({ faults, log, mayRun: () => true, complete, onEnded: () => told.push("goes on") });
+  const stop = new DiskStop({ faults, log, mayRun: () => true, complete, onEnded: () => told.push("resumed") });
   let running = true; // It was not stopped when it should have been.
   const execute = (command: string): Promise<unknown> => {
     running = command === "cont" || (running && command !== "stop");
@@ -107,5 +107,5 @@ test("a guest with an incomplete disk stays paused until the missing writes are 
   await jest.advanceTimersByTimeAsync(900);
   isFull = false;
   await jest.advanceTimersByTimeAsync(4_000);
-  expect(told).toEqual(["stop", "full", "stop", "complete", "cont", "healed", "goes on"]);
+  expect(told).toEqual(["stop", "full", "stop", "complete", "cont", "repaired", "resumed"]);
 });

@@ -74,7 +74,7 @@ function start({
     },
     group: {
       tellAgent: (news) => wishes.push(news),
-      delayAcknowledgements: (isHeld) => wishes.push(isHeld ? "hold" : "go on"),
+      delayAcknowledgements: (isHeld) => wishes.push(isHeld ? "hold" : "release"),
     },
     onDutyChanged: () => undefined,
     limits: { ...WRITE_LOG_LIMITS, ...limits },
@@ -355,7 +355,7 @@ test("guests of a group are cut at one instant, and acknowledge nothing until al
   source.followGroup({ tag: "cut", atMs, groupSize: 2 });
   expect(wishes.slice(-3)).toEqual(["ready", "hold", "cut"]);
   source.followGroup({ tag: "over", why: "" });
-  expect(wishes.at(-1)).toBe("go on");
+  expect(wishes.at(-1)).toBe("release");
   expect(await piece).toMatchObject({ atMs, epoch: 4, together: { groupSize: 2 } });
 });
 
@@ -370,7 +370,7 @@ test.each([
     source.followGroup({ tag: "cut", atMs: Date.now(), groupSize: 2 });
   }
   expect(await piece).toMatchObject({ together: { groupSize: null, why: textWith(why) } });
-  expect(wishes.at(-1)).toBe("go on");
+  expect(wishes.at(-1)).toBe("release");
 });
 
 test("a guest without a standby is cut by itself", async () => {
