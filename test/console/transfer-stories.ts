@@ -181,7 +181,7 @@ const importOthers: Story = async (bench, show) => {
   await type(field(page, "Memory"), "1Gi");
   await page.keyboard.press("Enter");
   await press(button(page, "Import cut"));
-  await see(page, /cut.qcow2: it is cut off or damaged/);
+  await see(page, /cut.qcow2: it is truncated or damaged/);
   await show("import-failed", page);
   assert.ok(!cluster.listNames("persistentvolumeclaims").includes("cut-disk"), "nothing is created for a damaged file");
 

@@ -97,7 +97,7 @@ test("a guest that ran at its vault boots here once its disks have what it wrote
 test("a partial failback is not booted without the order or with Alert, and can be finished", async () => {
   const { disk, path, guest, assignment, recovery } = await runAtVault();
   const countRefusals = (): number =>
-    host.heard("web").filter(({ message }) => JSON.stringify(message).includes("part of a return")).length;
+    host.heard("web").filter(({ message }) => JSON.stringify(message).includes("incomplete failback")).length;
   const askForBoot = (): Promise<void> => host.say("web", { tag: "guestWanted", as: "primary", fresh: true });
   truncateSync(path, bytes / 2);
   const calledOff = vault.moves.bringBack(guest, following).catch(() => undefined);
@@ -105,7 +105,7 @@ test("a partial failback is not booted without the order or with Alert, and can 
   await until("the return has begun", () => existsSync(`${path}.returning.json`) || undefined);
 
   host.assign({ ...assignment, recovery: undefined });
-  await hears("part of a return");
+  await hears("incomplete failback");
   expect((await host.guest("web"))?.trouble).toContain(`${path}.returning.json`);
   await vault.starts.start(guest, { ...asked, from: guest.record.start?.run ?? present(guest.points[0], "a point") });
   await calledOff;

@@ -143,7 +143,7 @@ test("an agent that has no file descriptors left aborts the freeze and keeps run
 test.each([
   ["has no agent", { isSilent: true }, "install qemu-guest-agent"],
   ["cannot be frozen", { refusal: "a file system is busy" }, "a file system is busy"],
-  ["is frozen by somebody else", { isFrozen: true }, "somebody else"],
+  ["is frozen by somebody else", { isFrozen: true }, "another client"],
 ])("a guest that %s stays as it is, and the reason is reported", async (_what, state, why) => {
   Object.assign(guest, state);
   const freezer = startFreezer();

@@ -65,7 +65,11 @@ test("the request names the VMI and sets KubeVirt's thaw timeout", async () => {
 test.each([
   ["refuses as older releases do", { FreezeVirtualMachine: Buffer.from("\x12\x08no agent") }, "no agent"],
   ["refuses as newer releases do", { FreezeVirtualMachine: "no agent" }, "no agent"],
-  ["says that somebody has frozen the guest", { GetGuestInfo: Buffer.from('{"fsFreezeStatus":"frozen"}') }, "somebody"],
+  [
+    "says that somebody has frozen the guest",
+    { GetGuestInfo: Buffer.from('{"fsFreezeStatus":"frozen"}') },
+    "another client",
+  ],
 ])("a launcher that %s: the guest is not frozen, and why", async (_what, changes, why) => {
   answers = { ...answers, ...changes };
   await expect(client.freeze()).rejects.toThrow(why);

@@ -4,7 +4,7 @@
  * after a timeout.
  *
  *   FreezeVirtualMachine(FreezeRequest {1: VMI, 2: int32 unfreezeTimeoutSeconds})    UnfreezeVirtualMachine(VMIRequest {1: VMI})
- *   VMI {1: bytes, JSON of the VirtualMachineInstance, of which only the name is used}     Response {1: bool success, 2: string message}
+ *   VMI {1: bytes, JSON of the VirtualMachineInstance, only its name is used}         Response {1: bool success, 2: string message}
  *   GetGuestInfo(EmptyRequest {})    GuestInfoResponse {1: Response, 2: JSON with the fsFreezeStatus of a moment ago}
  */
 import { connect as connectSession, constants, type ClientHttp2Session, type IncomingHttpHeaders } from "node:http2";

@@ -14,7 +14,7 @@ const ZERO_BYTES = 4 * 2 ** 20;
 export const joinBlobs = (parts: readonly (Uint8Array | Blob)[]): Blob =>
   new Blob(parts as (Uint8Array<ArrayBuffer> | Blob)[]);
 
-/** `at` is the offset of the block in the disk, a multiple of a cluster. Clusters of zeros are left out, except for a raw file. */
+/** `at` is the disk offset of the block, a multiple of a cluster. Clusters of zeros are left out, except for a raw file. */
 export async function encodePiece(format: ImageFormat, at: number, block: Uint8Array): Promise<ImagePiece> {
   const first = at / WRITTEN_CLUSTER_BYTES;
   if (format === "raw") {

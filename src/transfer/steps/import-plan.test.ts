@@ -372,7 +372,7 @@ describe("a volume of an earlier import of the same image", () => {
     {
       what: "a pod uses it",
       given: { claim: whole, isOverwriting: true, pods: [podOn("web-disk")] },
-      does: "Refused: pod virt-launcher-web uses volume web-disk: give another --name, or end what it belongs to first",
+      does: "Refused: pod virt-launcher-web uses volume web-disk: give another --name, or stop its workload first",
     },
   ])("$what", ({ given, does }) => {
     if (volume === undefined) {

@@ -8,7 +8,7 @@
  * The choice is written to the status before anything is created, so a restarted operator continues with the
  * same point. For a takeover the vault is notified first, so that the source site pauses the guest when it reconnects.
  *
- * A guest that still runs there (`source: Running`) continues until its volumes are filled. The vault is then notified and responds
+ * A guest that still runs there (`source: Running`) runs until its volumes are filled. Then the vault is notified. It replies
  * with the guest's last point, and the volumes are updated to it incrementally.
  */
 import { type StalledReason } from "../../../api/conditions.ts";
