@@ -1,4 +1,4 @@
-/** The chart's alerts in a real Prometheus: its rules file, and promtool's judgement of series that are told, not scraped. */
+/** The chart's alert rules as a Prometheus rules file, and their evaluation by promtool on synthetic series. */
 import { spawnSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -24,14 +24,14 @@ export type AlertCase = {
   readonly series: Series;
   /** Minutes after the first sample. */
   readonly atMinute: number;
-  /** All alerts that fire then, by name; of each the labels but its severity, and what it says. */
+  /** All alerts that fire at that time, by name, with their summary and their labels except severity. */
   readonly fires: Readonly<Record<string, readonly Alert[]>>;
 };
 
 export const readRules = (): readonly AlertRule[] =>
   parse(readFileSync(join(chartPath, "files/alerts.yaml"), "utf8")) as AlertRule[];
 
-/** A rules file as the operator of Prometheus makes it of the chart's PrometheusRule. */
+/** Encodes the rules file that the Prometheus Operator generates from the chart's PrometheusRule. */
 export function encodeRules(rules: readonly AlertRule[]): string {
   const encoded = rules.map(({ severity, summary, ...rule }) => ({
     ...rule,
@@ -41,7 +41,7 @@ export function encodeRules(rules: readonly AlertRule[]): string {
   return stringify({ groups: [{ name: "twinrun", rules: encoded }] }, { lineWidth: 0 });
 }
 
-/** What promtool has against the cases; empty when each alert fires where it is to, and no other does. */
+/** Returns promtool's errors, or an empty string if exactly the expected alerts fire. */
 export function judgeAlerts(cases: readonly AlertCase[]): string {
   const rules = readRules();
   const tests = cases.map(({ when, series, atMinute, fires }) => ({

@@ -1,4 +1,4 @@
-/** When each alert of the chart fires, for which node, and that nothing else does: judged by promtool. */
+/** Alert rule tests with promtool: each alert fires at the right time for the right node, and no other fires. */
 import { expect, test } from "@jest/globals";
 import { type Alert, type AlertCase, judgeAlerts, readRules, type Series } from "./alert-rules.ts";
 
@@ -13,7 +13,7 @@ const nameSeries = (name: string, labels: Labels): string =>
     .map(([label, value]) => `${label}="${value}"`)
     .join(",")}}`;
 
-/** Of the agent on a node, with the labels that its PodMonitor gives it. */
+/** A series of a node's agent, with the labels that its PodMonitor adds. */
 const ofAgent = (node: Node, name: string, labels: Labels = {}): string =>
   nameSeries(name, { job: "twinrun/twinrun-agent", instance: `${node}:9443`, node, ...labels });
 const ofOperator = (name: string, labels: Labels = {}): string =>
@@ -21,7 +21,7 @@ const ofOperator = (name: string, labels: Labels = {}): string =>
 
 const join = (parts: readonly Series[]): Series => Object.fromEntries(parts.flatMap((part) => Object.entries(part)));
 
-// Samples come each half minute for half an hour. What happens does so in the sixth minute.
+// One sample every 30 s for 30 minutes. Faults occur in the sixth minute.
 const [always, never] = ["1x60", "0x60"];
 const [begins, ends, vanishes] = ["0x9 1x50", "1x9 0x50", "1x9 stale"];
 
@@ -81,7 +81,7 @@ const calm: Series = {
   [ofOperator("twinrun_recovery_target_reachable", { policy: "far-away" })]: always,
 };
 
-/** Nothing comes of an agent any more; Prometheus itself says that it does not answer, while there is a pod to ask. */
+/** The series of an unresponsive agent. Prometheus reports the target as down while its pod exists. */
 function silence(node: Node, isPodThere = true): Series {
   const own = Object.keys(calm).filter((name) => name.includes(`instance="${node}:9443"`));
   const silent = Object.fromEntries(own.map((name) => [name, calm[name]?.replace("x60", "x9 stale") ?? vanishes]));
@@ -93,7 +93,7 @@ const ofKubernetes = (node: Node, state: string): Series => ({
   [sides(node, state)]: "0x9 10x50",
 });
 
-/** What node-b tells when it has lost node-a and taken its guests over. */
+/** The metrics of node-b after it has taken over the guests of the lost node-a. */
 const takenOver: Series = {
   [ofAgent("node-b", "twinrun_node_link_up", { peer: "node-a", link: "ring" })]: ends,
   ...join(

@@ -1,4 +1,4 @@
-/** Values and upgrades, judged by a real API server. It has no nodes, so no hook runs; test/e2e/upgrade-scenario.ts runs them. */
+/** Values and upgrades on a real API server. It has no nodes, so no hook runs; test/e2e/upgrade-scenario.ts runs them. */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -32,7 +32,7 @@ function helm(args: readonly string[], values?: Json): string {
   return stdout;
 }
 
-/** The API server's answers to the workloads and Services that it refuses. */
+/** The API server's responses to the workloads and Services that it refuses. */
 async function listRefusals(objects: readonly ChartObject[]): Promise<unknown[]> {
   const answers = [];
   for (const body of objects.filter(({ apiVersion, kind }) => apiVersion === "apps/v1" || kind === "Service")) {

@@ -1,4 +1,4 @@
-/** What Helm makes of the chart. */
+/** Helpers that render the chart with Helm. */
 import { spawnSync } from "node:child_process";
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -40,12 +40,12 @@ export type PodSpec = Json & {
 
 const root = join(import.meta.dirname, "../..");
 export const chartPath = join(root, "charts/twinrun");
-/** Where every example has it. */
+/** The namespace used in all examples. */
 export const systemNamespace = "twinrun";
 
 type Ran = { readonly status: number | null; readonly stdout: string; readonly stderr: string };
 
-/** The least that switches each optional component on. */
+/** The minimal values that enable each optional component. */
 export const optionalParts = {
   vault: { enabled: true },
   watchdog: { enabled: true, alertmanagers: [{ url: "http://alertmanager:9093" }] },
@@ -57,7 +57,7 @@ export function runHelm(...args: string[]): Ran {
   return spawnSync(helm, args, { encoding: "utf8", maxBuffer: 64 * 2 ** 20 });
 }
 
-/** What `helm template` prints, or says why it does not. */
+/** Runs `helm template` and returns its exit status and output. */
 export function templateChart(values: Json = {}, ...more: string[]): Ran {
   return runHelmWithValues(values, "template", "twinrun", chartPath, ...more);
 }
@@ -89,7 +89,7 @@ export function parseObjects(text: string): ChartObject[] {
   });
 }
 
-/** Everything of the chart that makes pods, and their spec. */
+/** Lists the pod specs of all workloads in the chart. */
 export function listPodSpecs(objects: readonly ChartObject[]): { readonly name: string; readonly spec: PodSpec }[] {
   return objects.flatMap(({ kind, metadata, spec }) => {
     const template = spec?.["template"] as { readonly spec: PodSpec } | undefined;
@@ -102,14 +102,14 @@ export function findPodSpec(objects: readonly ChartObject[], name: string): PodS
   return present(listPodSpecs(objects).find((each) => each.name === name)?.spec, name);
 }
 
-/** What the operator makes of the chart's settings for probers; undefined where it is to probe nothing. */
+/** The chart's prober settings as parsed by the operator, or undefined if probing is disabled. */
 export function readProberSettings(objects: readonly ChartObject[]): ProberSettings | undefined {
   const { env = [] } = present(findPodSpec(objects, "Deployment twinrun-operator").containers[0], "the operator");
   const environment = Object.fromEntries(env.map(({ name, value }) => [name, value]));
   return parseOperatorFlags(["--namespace=n", "--identity=i", "--hook-image=h"], environment).probing;
 }
 
-/** What Helm prints after an installation, which `helm template` leaves out: a copy of the chart has it in a manifest. */
+/** Renders NOTES.txt. `helm template` omits it, so a copy of the chart embeds it in a manifest. */
 export function renderNotes(...more: string[]): string {
   const directory = mkdtempSync(join(tmpdir(), "twinrun-notes-"));
   try {

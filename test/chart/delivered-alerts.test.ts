@@ -1,4 +1,4 @@
-/** The whole way to a person: the figures of agent and operator, the chart's PodMonitors and rules, Prometheus, Alertmanager. */
+/** End-to-end alert delivery: agent and operator metrics, the chart's PodMonitors and rules, Prometheus, Alertmanager. */
 import { afterAll, describe, expect, test } from "@jest/globals";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -103,7 +103,7 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
   await waitToSee("the person is told", () => person.posts[expected.length - 1]);
   const told = person.posts.flatMap(({ body }) => (JSON.parse(body) as { readonly alerts: FiringAlert[] }).alerts);
   const delivery = { prometheus, told: listSummaries(told) };
-  // On a busy machine a scrape can miss its one second. Other alerts rightly fire then, so the story is played again.
+  // On a busy machine a scrape can miss its one second. Other alerts rightly fire then, so the scenario is repeated.
   const isDisturbed =
     delivery.told.join() !== expected.join() && (await prometheus.countSeries("min_over_time(up[10m]) == 0")) !== 0;
   return isDisturbed ? deliver(pods, expected) : delivery;
@@ -132,7 +132,7 @@ async function deliver(pods: readonly ScrapedPod[], expected: readonly string[])
   );
 
   test.concurrent(
-    "of a slow service and its cause, and the dashboard's panels of probes have figures",
+    "of a slow service and its cause, and the dashboard's panels of probes have data",
     async () => {
       const expected = ["shop/orders is slow: 354ms instead of 94ms. 218ms is caused by volume orders-data on node-a."];
       const { prometheus, told } = await deliver([writeOperator([]), writeAgent(false)], expected);

@@ -1,4 +1,4 @@
-/** hook.mode=Plugin: what a real API server makes of launcher pods with the chart's admission policy. There are no nodes. */
+/** hook.mode=Plugin: mutation of launcher pods by the chart's admission policy, on a real API server without nodes. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";

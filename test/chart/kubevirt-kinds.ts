@@ -1,4 +1,4 @@
-/** KubeVirt's kinds as far as the chart's rights and policies go: names and places, without schemas. */
+/** Minimal KubeVirt CRDs for testing the chart's RBAC rules and policies: names and groups, without schemas. */
 const kinds = [
   { kind: "KubeVirt", plural: "kubevirts", group: "kubevirt.io", version: "v1" },
   { kind: "VirtualMachineInstance", plural: "virtualmachineinstances", group: "kubevirt.io", version: "v1" },

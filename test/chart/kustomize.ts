@@ -1,6 +1,6 @@
 /**
- * config/kustomize/base/twinrun.yaml is what Helm makes of the chart as it is, for those who have no Helm: written by running
- * this file (make generate does), checked by templates.test.ts.
+ * Generator of config/kustomize/base/twinrun.yaml, the chart rendered with its defaults for users without Helm. `make
+ * generate` runs this file, and templates.test.ts checks the result.
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ export const kustomizeBasePath = join(import.meta.dirname, "../../config/kustomi
 
 const head = "# Made of charts/twinrun by make generate, with the values it has: change it there.\n";
 
-/** Without hooks: kustomize knows none. */
+/** Omits hooks, which kustomize does not support. */
 export function renderKustomizeBase(): string {
   const { status, stdout, stderr } = templateChart({}, "--no-hooks");
   if (status !== 0) {
@@ -25,6 +25,6 @@ if (import.meta.main) {
   if (remedy === undefined) {
     writeFileSync(kustomizeBasePath, renderKustomizeBase());
   } else {
-    process.stderr.write(`config/kustomize is left as it is: ${remedy}\n`);
+    process.stderr.write(`config/kustomize was not regenerated: ${remedy}\n`);
   }
 }

@@ -1,4 +1,4 @@
-/** What the chart's values about OpenTelemetry give the operator. */
+/** The operator configuration that results from the chart's OpenTelemetry values. */
 import { describe, expect, test } from "@jest/globals";
 import { parseOperatorFlags } from "../../src/operator/operator-flags.ts";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
@@ -24,7 +24,7 @@ function renderOperator(otlp: Json | null): object {
     expect(renderOperator(null)).toEqual({ target: undefined, secrets: [] });
   });
 
-  test("mounts its Secrets where the flags say", () => {
+  test("mounts its Secrets at the paths in the flags", () => {
     const [headersPath, ca] = ["/etc/twinrun/otlp-headers", "/etc/twinrun/otlp-ca"];
     expect(renderOperator({ endpoint: "https://collector:4318", headersSecret: "key", caSecret: "trust" })).toEqual({
       target: { url: "https://collector:4318/", headersPath, caPath: `${ca}/ca.crt` },

@@ -1,4 +1,6 @@
-/** What strict clusters ask of the chart holds for its optional parts, too. templates.test.ts has the default installation. */
+/**
+ * Requirements of strict platforms, checked for the optional components. templates.test.ts covers the default installation.
+ */
 import { describe, expect, test } from "@jest/globals";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
 import { type ChartObject, listPodSpecs, optionalParts, renderChart } from "./chart.ts";

@@ -1,7 +1,7 @@
 /**
- * The chart, installed by a real Helm on a real API server: what each service account may do and what it is refused, what the
- * policies keep people from, what removal leaves. There are no nodes, so nothing runs. Skipped, with a line that says how to mend
- * that, where the programs are missing.
+ * Permission tests with real Helm and a real API server: each service account's RBAC rules, the admission policies, and
+ * what remains after uninstalling. There are no nodes, so no pods run. Skipped with installation advice if the tools
+ * are missing.
  */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { spawn, spawnSync } from "node:child_process";
@@ -75,7 +75,7 @@ let plane: ControlPlane;
 
 type Call = { readonly body?: unknown; readonly type?: string };
 
-/** A request as somebody else; RBAC and policies see only that one. */
+/** Sends a request that impersonates `caller`. */
 function send(caller: Caller, method: string, path: string, { body, type }: Call = {}): Promise<ApiAnswer> {
   const headers: Record<string, string> = { "Impersonate-User": caller.user };
   for (const group of caller.groups ?? []) {
@@ -211,7 +211,7 @@ async function waitForPolicies(): Promise<void> {
     expect(renderChart({ quorum: { store: "lease" } })).toEqual(before);
   });
 
-  test("says what to do in KubeVirt for the hook that was chosen", () => {
+  test("prints the KubeVirt setup steps for the chosen hook mode", () => {
     const notes = (mode: string): string =>
       runHelm(
         ...["upgrade", "twinrun", chartPath, "--namespace", systemNamespace, "--dry-run=client", "--reuse-values"],
@@ -259,7 +259,7 @@ async function waitForPolicies(): Promise<void> {
     }
   });
 
-  test("each account may do what rights.txt says, and nothing else", async () => {
+  test("each account has exactly the permissions in permissions.txt", async () => {
     const accounts = { operator, agent: agentOf("node-a"), quorum, tenant };
     const lines: string[] = [];
     for (const [name, caller] of Object.entries(accounts)) {
@@ -267,7 +267,7 @@ async function waitForPolicies(): Promise<void> {
         lines.push(`${name} in ${namespace}`, ...(await listRights(caller, namespace)).map((line) => `  ${line}`));
       }
     }
-    const path = join(import.meta.dirname, "rights.txt");
+    const path = join(import.meta.dirname, "permissions.txt");
     const text = `${lines.join("\n")}\n`;
     if (process.env["UPDATE"] === "1") {
       writeFileSync(path, text);
@@ -287,7 +287,7 @@ async function waitForPolicies(): Promise<void> {
       expectDone(await send(agent, method, path));
     });
 
-    test("asks for a certificate, and does not grant it itself", async () => {
+    test("can request a certificate but cannot approve it", async () => {
       const body = {
         metadata: { generateName: "twinrun-node-a-" },
         spec: {
@@ -320,7 +320,7 @@ async function waitForPolicies(): Promise<void> {
       expectRefused(await send(agent, method, path), rbac);
     });
 
-    test("does not write a GuestPair's spec, nor make or delete one", async () => {
+    test("cannot create or delete a GuestPair or write its spec", async () => {
       const patch = { body: { spec: { intent: "Release" } }, type: jsonMergePatch };
       expectRefused(await send(agent, "PATCH", `${pairs}/web`, patch), rbac);
       expectRefused(await send(agent, "POST", pairs, { body: inSystem(buildGuestPair()) }), rbac);
@@ -335,7 +335,7 @@ async function waitForPolicies(): Promise<void> {
       expectRefused(await report(agentOf("node-c"), [{ ...sideA, node: "node-c" }]), byPolicy("agent-reports"));
       const { status } = (await ask("GET", `${pairs}/web`)) as { status: Json };
       expect(status).toEqual({ sides: [sideA, sideB] });
-      // What another wrote does not go away with a plain patch either.
+      // A plain patch cannot remove another agent's report either.
       const patch = { body: { status: { sides: [sideA] } }, type: jsonMergePatch };
       expectRefused(await send(agent, "PATCH", `${pairs}/web/status`, patch), byPolicy("agent-reports"));
       expectDone(await report(agentOf("node-a"), [{ ...sideA, term: 4 }]));
@@ -359,7 +359,7 @@ async function waitForPolicies(): Promise<void> {
       expectRefused(await send(tenant, "GET", path), rbac);
     });
 
-    test("keeps records in Leases of its namespace", async () => {
+    test("stores records in Leases of its namespace", async () => {
       expectDone(await send(quorum, "POST", leases(systemNamespace), { body: lease("guest") }));
       expectDone(await send(quorum, "GET", `${leases(systemNamespace)}?limit=1`));
       const read = await send(quorum, "GET", `${leases(systemNamespace)}/guest`);
@@ -380,7 +380,7 @@ async function waitForPolicies(): Promise<void> {
       expectRefused(await send(quorum, method, path), rbac);
     });
 
-    test("has no rights at all when its store is an etcd", () => {
+    test("has no permissions when its store is an etcd", () => {
       const objects = renderChart();
       const bound = objects.filter(
         ({ kind, ...rest }) => kind.endsWith("RoleBinding") && JSON.stringify(rest).includes("twinrun-quorum"),
@@ -538,7 +538,7 @@ async function waitForPolicies(): Promise<void> {
       }
     });
 
-    test("makes a prober where Pod Security is restricted", async () => {
+    test("creates a prober where Pod Security is restricted", async () => {
       expectDone(await send(operator, "POST", `${podsOf(restricted)}?dryRun=All`, { body: prober }));
     });
 
@@ -554,7 +554,7 @@ async function waitForPolicies(): Promise<void> {
       ["a directory of the node", { volume: { hostPath: { path: "/" } } }],
       ["the node's processes", { pod: { spec: { hostPID: true } } }],
       ["a capability", { container: { securityContext: { capabilities: { add: ["NET_RAW"] } } } }],
-    ])("makes no prober with %s", async (...[, { pod = {}, container = {}, volume }]) => {
+    ])("creates no prober with %s", async (...[, { pod = {}, container = {}, volume }]) => {
       const containers = readObjects(prober, "spec", "containers").map((each) => mergeJson(each, container));
       const volumes = [...readObjects(prober, "spec", "volumes"), ...(volume ? [{ name: "more", ...volume }] : [])];
       const body = mergeJson(mergeJson(prober, { spec: { containers, volumes } }), pod);
@@ -572,7 +572,7 @@ async function waitForPolicies(): Promise<void> {
       expectRefused(await send(operator, "DELETE", `${podsOf(open)}/web`), byPolicy("prober-pods"));
     });
 
-    test("keeps the probers' certificate, and no other Secret", async () => {
+    test("manages the probers' certificate, and no other Secret", async () => {
       const secrets = `/api/v1/namespaces/${open}/secrets`;
       const apply = (name: string, type = "kubernetes.io/tls"): Promise<ApiAnswer> => {
         const body = {
@@ -594,7 +594,7 @@ async function waitForPolicies(): Promise<void> {
   describe("a tenant with the role admin in a namespace", () => {
     const own = `${twinrun}/namespaces/${shop}/protectedvms`;
 
-    test("makes, reads and deletes ProtectedVMs there", async () => {
+    test("creates, reads and deletes ProtectedVMs there", async () => {
       expectDone(await send(tenant, "POST", own, { body: buildProtectedVm() }));
       expectDone(await send(tenant, "GET", own));
       expectDone(await send(tenant, "DELETE", `${own}/web`));
@@ -617,7 +617,7 @@ async function waitForPolicies(): Promise<void> {
   });
 
   describe("nobody, not even an administrator,", () => {
-    test("passes a VirtualMachineInstance off as a guest's side, but the operator and KubeVirt", async () => {
+    test("marks a VMI as a replica, except the operator and KubeVirt", async () => {
       const { labels, annotations } = guestMarks;
       for (const marks of [
         guestMarks,
@@ -633,7 +633,7 @@ async function waitForPolicies(): Promise<void> {
       );
     });
 
-    test("changes those marks of one that is there, but everything else", async () => {
+    test("changes those markers on an existing VMI; other fields may change", async () => {
       await send(operator, "POST", vmis(shop), { body: vmi("web-y", guestMarks) }).then(expectDone);
       const patch = (metadata: Json): Promise<ApiAnswer> =>
         send(administrator, "PATCH", `${vmis(shop)}/web-y`, { body: { metadata }, type: jsonMergePatch });
@@ -658,7 +658,7 @@ async function waitForPolicies(): Promise<void> {
       expectDone(await send(administrator, "PATCH", `${vms}/web-z`, run));
     });
 
-    test("[kubevirt-namespace] passes for KubeVirt's controller in another namespace without its cluster-wide rights", async () => {
+    test("[kubevirt-namespace] passes for KubeVirt's controller in another namespace without its cluster-wide permissions", async () => {
       const create = (caller: Caller): Promise<ApiAnswer> =>
         send(caller, "POST", `${vmis(shop)}?dryRun=All`, { body: vmi("elsewhere", guestMarks) });
       expectDone(await create({ ...virtController, user: "system:serviceaccount:openshift-cnv:kubevirt-controller" }));
@@ -675,7 +675,7 @@ async function waitForPolicies(): Promise<void> {
       expectRefused(await create({ user }), byPolicy("guest-marks"));
     });
 
-    test("lets KubeVirt make such a VirtualMachine or replica set, as a clone or a restored snapshot would be", async () => {
+    test("lets KubeVirt create such a VirtualMachine or replica set, as a clone or a restored snapshot would be", async () => {
       const clone = byPolicy("guest-marks");
       expectRefused(await send(virtController, "POST", vms, { body: vm("web-clone", guestMarks) }), clone);
       const replicas = { ...vm("web-set", guestMarks), kind: "VirtualMachineInstanceReplicaSet" };
@@ -683,7 +683,7 @@ async function waitForPolicies(): Promise<void> {
       expectDone(await send(administrator, "POST", `${replicaSets}?dryRun=All`, { body: { ...replicas, spec: {} } }));
     });
 
-    test("takes those marks for a right of every part of KubeVirt", async () => {
+    test("sets those markers as an arbitrary KubeVirt component", async () => {
       expectRefused(
         await send(virtHandler, "POST", vmis(shop), { body: vmi("web-h", guestMarks) }),
         byPolicy("guest-marks"),
@@ -696,7 +696,7 @@ async function waitForPolicies(): Promise<void> {
       expectDone(await send(administrator, "DELETE", `${vmis(shop)}/web-h`));
     });
 
-    test("writes what undoes an adoption", async () => {
+    test("writes the data that reverts an adoption", async () => {
       const says = byPolicy("guest-marks");
       const original = { "twinrun.dev/original": JSON.stringify({ template: { metadata: guestMarks } }) };
       const made = { ...vm("web-o"), metadata: { name: "web-o", annotations: original } };
@@ -745,7 +745,7 @@ async function waitForPolicies(): Promise<void> {
       await Promise.all(["ordinary", "returned"].map((name) => ask("DELETE", `${vmis(shop)}/${name}`)));
     });
 
-    test("boots the old disks of a guest that migrates; once it has stayed, or its pair is gone, it may be started", async () => {
+    test("boots the old disks of a migrating VM, until the migration is aborted or its pair is deleted", async () => {
       const sides = ["node-a", "node-b"].map((node) =>
         buildSide(node, { vmi: { namespace: shop, name: `till-${node}` } }),
       );
@@ -783,7 +783,7 @@ async function waitForPolicies(): Promise<void> {
       await awaitStart(201);
     });
 
-    test("plugs anything into a VirtualMachine that is held for its migration; once it is given back, anybody may", async () => {
+    test("hotplugs into a VirtualMachine that is reserved for its migration, until it is released", async () => {
       const patch = (caller: Caller, body: Json): Promise<ApiAnswer> =>
         send(caller, "PATCH", `${vms}/held-m`, { body, type: jsonMergePatch });
       const plugged = { spec: { template: { spec: { volumes: [{ name: "b" }] } } } };
@@ -796,7 +796,7 @@ async function waitForPolicies(): Promise<void> {
       expectDone(await send(administrator, "DELETE", `${vms}/held-m`));
     });
 
-    test("plugs a disk or a network card into a protected guest, or one out of it; others may have them", async () => {
+    test("hotplugs or unplugs a disk or NIC of a protected VM; other VMs are unaffected", async () => {
       const spec = (volumes: readonly string[], cards: readonly Json[]): Json => ({
         spec: { volumes: volumes.map((name) => ({ name })), domain: { devices: { interfaces: cards } } },
       });
@@ -828,7 +828,7 @@ async function waitForPolicies(): Promise<void> {
       expectDone(await send(administrator, "DELETE", `${vmis(shop)}/plain-d`));
     });
 
-    test("changes processors or memory of a protected guest; others may be", async () => {
+    test("changes the CPUs or memory of a protected VM; other VMs are unaffected", async () => {
       const size = (sockets: number, guest: string): Json => ({
         spec: { domain: { cpu: { sockets, cores: 1 }, memory: { guest } } },
       });
@@ -847,7 +847,7 @@ async function waitForPolicies(): Promise<void> {
       expectDone(await send(administrator, "DELETE", `${vmis(shop)}/plain-s`));
     });
 
-    test("changes what would be plugged in of a VirtualMachine that is protected; the rest of it may be, and others", async () => {
+    test("changes hotpluggable fields of a protected VirtualMachine; other fields and VMs are unaffected", async () => {
       const spec = { volumes: [{ name: "a" }], domain: { cpu: { sockets: 1 } } };
       for (const name of ["web-m", "plain-m"]) {
         const made = { ...vm(name), spec: { runStrategy: "Manual", template: { metadata: {}, spec } } };
@@ -880,32 +880,29 @@ async function waitForPolicies(): Promise<void> {
       ["a restore", "snapshot.kubevirt.io/v1beta1", "VirtualMachineRestore", "target"],
       ["a backup", "backup.kubevirt.io/v1alpha1", "VirtualMachineBackup", "source"],
       ["a clone", "clone.kubevirt.io/v1beta1", "VirtualMachineClone", "source"],
-    ])(
-      "makes %s of a VirtualMachine that is protected; of others they may be made",
-      async (_, apiVersion, kind, field) => {
-        const own = `${twinrun}/namespaces/${shop}/protectedvms`;
-        const ref = { virtualMachineTemplate: undefined, virtualMachineRef: { name: "books" } };
-        await ask("POST", own, { ...buildProtectedVm(ref), metadata: { name: "shelf", namespace: shop } });
-        const path = `/apis/${apiVersion}/namespaces/${shop}/${kind.toLowerCase()}s?dryRun=All`;
-        const offer = (name: string): Promise<ApiAnswer> => {
-          const subject = { apiGroup: "kubevirt.io", kind: "VirtualMachine", name };
-          const body = { apiVersion, kind, metadata: { name: "one" }, spec: { [field]: subject } };
-          return send(administrator, "POST", path, { body });
-        };
-        const says = /twinrun-guest-snapshots.*books.*kubectl twinrun export shelf --live/;
-        // The policy sees a new ProtectedVM a moment later.
-        let answer = await offer("books");
-        while (answer.status < 300) {
-          await sleep(100);
-          answer = await offer("books");
-        }
-        expectRefused(answer, says);
-        expectDone(await offer("others"));
-        await ask("DELETE", `${own}/shelf`);
-      },
-    );
+    ])("creates %s of a protected VirtualMachine; other VMs are unaffected", async (_, apiVersion, kind, field) => {
+      const own = `${twinrun}/namespaces/${shop}/protectedvms`;
+      const ref = { virtualMachineTemplate: undefined, virtualMachineRef: { name: "books" } };
+      await ask("POST", own, { ...buildProtectedVm(ref), metadata: { name: "shelf", namespace: shop } });
+      const path = `/apis/${apiVersion}/namespaces/${shop}/${kind.toLowerCase()}s?dryRun=All`;
+      const offer = (name: string): Promise<ApiAnswer> => {
+        const subject = { apiGroup: "kubevirt.io", kind: "VirtualMachine", name };
+        const body = { apiVersion, kind, metadata: { name: "one" }, spec: { [field]: subject } };
+        return send(administrator, "POST", path, { body });
+      };
+      const says = /twinrun-guest-snapshots.*books.*kubectl twinrun export shelf --live/;
+      // The policy sees a new ProtectedVM a moment later.
+      let answer = await offer("books");
+      while (answer.status < 300) {
+        await sleep(100);
+        answer = await offer("books");
+      }
+      expectRefused(answer, says);
+      expectDone(await offer("others"));
+      await ask("DELETE", `${own}/shelf`);
+    });
 
-    test("deletes the definitions while a guest is protected", async () => {
+    test("deletes the CRDs while a guest is protected", async () => {
       const says = byPolicy("crd-deletion");
       expectRefused(await send(administrator, "DELETE", `${crds}/protectedvms.twinrun.dev`), says);
       expectRefused(await send(administrator, "DELETE", `${crds}/guestpairs.twinrun.dev`), says);
@@ -930,7 +927,7 @@ async function waitForPolicies(): Promise<void> {
       const other = { body: of("other", "db") };
       let answer: ApiAnswer;
       do {
-        await sleep(100); // The policy is asked with a copy of what there is.
+        await sleep(100); // The policy is evaluated against a cache.
         answer = await send(tenant, "POST", `${own}?dryRun=All`, other);
       } while (answer.status < 300);
       expect(answer).toMatchObject({ status: 422 });
@@ -946,7 +943,7 @@ async function waitForPolicies(): Promise<void> {
       await ask("DELETE", `${own}/one`);
     });
 
-    test("changes the template of a guest that runs; of one that is shut down all but its volumes may be", async () => {
+    test("changes the template of a running VM, or the volumes of a stopped one", async () => {
       const own = `${twinrun}/namespaces/${shop}/protectedvms`;
       const volumes = [{ name: "system", dataVolume: { name: "web" } }];
       const made = buildProtectedVm(buildTemplate({ volumes }));
@@ -1026,7 +1023,7 @@ async function waitForPolicies(): Promise<void> {
       expectDone(await patch(owner, namespace, consent(null)));
     });
 
-    test("overrides the quorum in another's name, or says that somebody did", async () => {
+    test("overrides the quorum in another user's name, or forges the record of an override", async () => {
       const own = `${twinrun}/namespaces/${shop}/protectedvms`;
       const asking = (who: string): string =>
         encodeOverrideRequest({ who, node: "node-a", why: "fire", at: "2026-01-31T08:30:00Z", isCertain: true });
@@ -1047,7 +1044,7 @@ async function waitForPolicies(): Promise<void> {
       expectRefused(await force(administrator, asking("tenant")), byPolicy("owner-overrides"));
       const odd = { user: 'SHOP\\"ann"', groups: ["system:masters"] };
       expectDone(await force(odd, asking(odd.user)));
-      // What another has asked for stays while other things change, and anybody may take it back.
+      // Another user's request survives unrelated changes, and anybody may withdraw it.
       expectDone(await send(tenant, "PATCH", `${own}/web`, annotated({ note: "mine" })));
       expectDone(await force(tenant, null));
       expectDone(await force(tenant, asking("tenant")));
@@ -1123,7 +1120,7 @@ async function waitForPolicies(): Promise<void> {
     await ask("DELETE", `${twinrun}/namespaces/${shop}/protectedvms/web`);
   });
 
-  test("helm test asks operator, agents and quorum, and says what is not ready", async () => {
+  test("helm test checks operator, agents and quorum, and reports what is not ready", async () => {
     const directory = mkdtempSync(join(tmpdir(), "twinrun-preflight-"));
     const tls = async (identity: PeerIdentity): Promise<string[]> => {
       const files = await issueCertificate(directory, { identity });
@@ -1191,7 +1188,7 @@ async function waitForPolicies(): Promise<void> {
     startMsMax,
   );
 
-  test("removal leaves the definitions, and nothing that anybody could use", async () => {
+  test("uninstalling leaves the CRDs and no usable permissions", async () => {
     const { status, stderr } = runHelm(
       ...["uninstall", "twinrun", "--namespace", systemNamespace, "--kubeconfig", plane.kubeconfigPath, "--no-hooks"],
     );
@@ -1201,7 +1198,7 @@ async function waitForPolicies(): Promise<void> {
     expectRefused(await send(operator, "GET", `${twinrun}/protectedvms`), rbac);
   });
 
-  test("the kustomize base is taken whole by the server, and a second time changes nothing", async () => {
+  test("the server accepts the kustomize base, and reapplying it changes nothing", async () => {
     const apply = (): string => {
       const kubectl = present(findPrograms(["kubectl"]).get("kubectl"), "kubectl");
       const args = ["apply", "--server-side", "--force-conflicts", "--kustomize", "config/kustomize/base"];
@@ -1232,7 +1229,7 @@ type ResourceRule = {
   readonly resourceNames?: readonly string[];
 };
 
-/** What the API server says that the caller may do, but for what everybody may: ask about himself. */
+/** Lists the caller's permissions, except the self-reviews that every user may create. */
 async function listRights(caller: Caller, namespace: string): Promise<string[]> {
   const body = { apiVersion: "authorization.k8s.io/v1", kind: "SelfSubjectRulesReview", spec: { namespace } };
   const answer = await send(caller, "POST", "/apis/authorization.k8s.io/v1/selfsubjectrulesreviews", { body });
@@ -1252,7 +1249,7 @@ async function listRights(caller: Caller, namespace: string): Promise<string[]> 
   return [...new Set(own)].sort();
 }
 
-/** Of a key that was thrown away. */
+/** The matching private key was discarded. */
 const certificateRequest = [
   "LS0tLS1CRUdJTiBDRVJUSUZJQ0FURSBSRVFVRVNULS0tLS0KTUlIL01JR21BZ0VBTUJFeER6QU5CZ05WQkFNTUJtNXZaR1V0WVRC",
   "Wk1CTUdCeXFHU000OUFnRUdDQ3FHU000OQpBd0VIQTBJQUJJbmFTc09Mei9MMnpIWElRNW9HZWRtY1FzMDJyUE1WWnZDby9vQThM",

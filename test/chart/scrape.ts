@@ -1,4 +1,4 @@
-/** A Prometheus that scrapes as the chart's PodMonitors say, on this host; for tests. */
+/** A local Prometheus for tests, configured from the chart's PodMonitors. */
 import { spawn } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:http";
@@ -11,7 +11,7 @@ import { findFreePort } from "../fixtures/free-port.ts";
 import { type AlertRule, encodeRules } from "./alert-rules.ts";
 import { type ChartObject, type Json } from "./chart.ts";
 
-/** A pod whose figures are `text`. */
+/** A pod that serves `text` as its metrics. */
 export type ScrapedPod = { readonly component: "agent" | "operator"; readonly node: string; readonly text: string };
 
 export type FiringAlert = {
@@ -29,7 +29,7 @@ export class Prometheus {
     this.#stop = stop;
   }
 
-  /** Rules fire as soon as they hold, whatever they say of waiting. An Alertmanager on loopback is told of them every second. */
+  /** Rules fire at once, ignoring their `for` duration. Alerts are sent every second to an Alertmanager on loopback. */
   static async start(
     monitors: readonly ChartObject[],
     pods: readonly ScrapedPod[],
@@ -66,13 +66,13 @@ export class Prometheus {
     });
   }
 
-  /** Undefined while it does not answer yet. */
+  /** Returns undefined until Prometheus responds. */
   async listAlerts(): Promise<readonly FiringAlert[] | undefined> {
     const data = await this.#read<{ readonly alerts: readonly FiringAlert[] }>("alerts");
     return data?.alerts;
   }
 
-  /** What is wrong with rules that were evaluated, and `unknown` for those that were not yet. */
+  /** Lists rule evaluation errors, with `unknown` for rules that have not been evaluated yet. */
   async listRuleErrors(): Promise<readonly string[] | undefined> {
     type Rule = { readonly name: string; readonly health: string; readonly lastError?: string };
     const data = await this.#read<{ readonly groups: readonly { readonly rules: readonly Rule[] }[] }>("rules");
@@ -82,7 +82,7 @@ export class Prometheus {
       .map(({ name, health, lastError }) => `${name}: ${lastError ?? health}`);
   }
 
-  /** How many series the expression has now; undefined while Prometheus does not answer, or if it refuses the expression. */
+  /** Counts the series of an expression. Returns undefined if Prometheus is not up yet or rejects the expression. */
   async countSeries(expression: string): Promise<number | undefined> {
     const data = await this.#read<{ readonly result: readonly unknown[] }>(
       `query?query=${encodeURIComponent(expression)}`,
@@ -104,7 +104,7 @@ export class Prometheus {
   }
 }
 
-/** A scrape job as the operator of Prometheus makes it of a PodMonitor; instead of looking for pods it knows the one. */
+/** Encodes the scrape job that the Prometheus Operator generates from a PodMonitor, with a static target. */
 function encodeJob(monitors: readonly ChartObject[], { component, node }: ScrapedPod, port: number): Json {
   const monitor = monitors.find(({ metadata }) => metadata.name === `twinrun-${component}`);
   const [endpoint] = monitor?.spec?.["podMetricsEndpoints"] as readonly Json[];

@@ -1,6 +1,6 @@
 /**
- * Alerts of figures that a real Prometheus has scraped: it puts the labels of a pod before those of its figures, so that node-b could
- * be said to have failed where it says so of node-a.
+ * Alerts on metrics scraped by a real Prometheus. Target labels override metric labels, so an alert could wrongly name
+ * node-b when node-b reports the failure of node-a.
  */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { AgentMetrics } from "../../src/agent/agent-metrics.ts";
@@ -84,7 +84,7 @@ function writeOperator(): string {
         ? found
         : undefined;
     });
-    // Until the first scrape others fire, for nothing is known.
+    // Other alerts fire until the first scrape, because metrics are absent.
     const ofNodes = alerts.filter(({ labels }) => labels["node"] !== undefined);
     expect(ofNodes.map(({ annotations }) => annotations["summary"]).sort()).toEqual([
       "disk/root of node-a failed repeatedly and is isolated until you clear the fault. Affected VMs: shop/orders.",

@@ -1,4 +1,4 @@
-/** The chart as Helm renders it, without a cluster. Skipped, with a line that says how to mend that, where there is no Helm. */
+/** Chart rendering tests, without a cluster. Skipped with installation advice if Helm is missing. */
 import { describe, expect, test } from "@jest/globals";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -53,7 +53,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(other.stdout).toBe(one.stdout);
   });
 
-  test("is what config/kustomize has (make generate)", () => {
+  test("matches config/kustomize (make generate)", () => {
     expect(renderKustomizeBase()).toBe(readFileSync(kustomizeBasePath, "utf8"));
   });
 
@@ -87,7 +87,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(stderr).toContain(place);
   });
 
-  test("[chart-quantities] takes what Kubernetes takes", () => {
+  test("[chart-quantities] accepts the quantities that Kubernetes accepts", () => {
     const values = {
       global: { imageRegistry: "registry.example:5000/mirror/" },
       imagePullSecrets: ["registry.example.com"],
@@ -108,7 +108,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(etcd).toMatch(/^registry[.]example:5000[/]mirror[/]etcd:/);
   });
 
-  test("[notes-hyperconverged] advises no patch of a KubeVirt whose HyperConverged would take it back", () => {
+  test("[notes-hyperconverged] advises no patch of a KubeVirt whose HyperConverged would revert it", () => {
     const asBinding = ["--set", "hook.mode=NetworkBinding"];
     expect(renderNotes(...asBinding)).toContain("kubectl patch kubevirt");
     const owned = renderNotes(...asBinding, "--api-versions", "hco.kubevirt.io/v1beta1");
@@ -133,7 +133,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(valuesOf({ operator: none, quorum: none, agent: none })).toEqual([]);
   });
 
-  test("[openshift-agent-scc] asks OpenShift for the agent's rights only, and leaves the users of other pods to it", () => {
+  test("[openshift-agent-scc] asks OpenShift for the agent's privileges only, and leaves the users of other pods to it", () => {
     const openShift = renderChart({}, "--api-versions", "security.openshift.io/v1");
     const isOfConstraints = (object: ChartObject): boolean =>
       JSON.stringify(object).includes("securitycontextconstraints");
@@ -147,7 +147,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(renderChart().filter(isOfConstraints)).toEqual([]);
   });
 
-  test("has no container but the agent's that is privileged, and the others may do nothing", () => {
+  test("only the agent's container is privileged, and the others have no capabilities", () => {
     const pods = (["etcd", "lease"] as const).flatMap((store) => listPodSpecs(renderChart({ quorum: { store } })));
     expect([...new Set(pods.map(({ name }) => name))].sort()).toEqual([
       "DaemonSet twinrun-agent",
@@ -188,7 +188,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     }
   });
 
-  test("lets a node have a second agent, which nothing of the first one makes ready, unless agent.surge is off", () => {
+  test("allows a second agent on a node, with independent readiness, unless agent.surge is off", () => {
     const strategyOf = (values: Json): unknown =>
       (renderChart(values).find(({ kind }) => kind === "DaemonSet")?.["spec"] as Json)["updateStrategy"];
     expect(strategyOf({})).toEqual({ type: "RollingUpdate", rollingUpdate: { maxSurge: "100%", maxUnavailable: 0 } });
@@ -203,13 +203,13 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(initContainers?.[0]).toMatchObject({ ports: [{ name: "heartbeat" }, { name: "metrics" }] });
   });
 
-  test("gives the processes flags that they take", () => {
+  test("passes valid flags to each process", () => {
     const argsOf = (values: Json, name: string): string[] => {
       const all = findPodSpec(renderChart(values), name).containers[0]?.args ?? [];
-      // What comes first is Node's own.
+      // The leading arguments are for Node.js.
       const [script, ...args] = all.slice(all.findIndex((each) => !each.startsWith("--")));
       expect(existsSync(join(root, script ?? ""))).toBe(true);
-      // What kubelet puts in.
+      // Variables that the kubelet expands.
       return args.map((arg) =>
         arg.replace("$(POD_NAMESPACE)", systemNamespace).replaceAll(/[$][(]\w+[)]/g, "10.0.0.1"),
       );
@@ -236,7 +236,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       ...limits.guests,
       ...limits.hook,
     });
-    // Leases it removes itself; other records only the quorum can.
+    // It deletes Leases itself. Only the quorum can delete other records.
     const quorumOf = (quorum: Json): unknown => {
       const { quorumService, quorum: others } = parseOperatorFlags(argsOf({ quorum }, "Deployment twinrun-operator"));
       return [quorumService, ...others.map(({ host }) => host)];
@@ -254,7 +254,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(parseFlags(AGENT_PROGRAM.flags, agent).uplink).toEqual(["eth0"]);
   });
 
-  test("tells the operator what probers are made of, also with the values of a release that had none", () => {
+  test("passes the prober settings to the operator, also with the values of a release without probers", () => {
     const settings = readProberSettings(renderChart());
     expect(settings).toMatchObject({ agentPort: 9_443, securityContext: { runAsUser: 65_532 } });
     expect(readProberSettings(renderChart({ probing: null }))).toEqual(settings);
@@ -267,7 +267,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     });
   });
 
-  test("has neither probers nor the operator's rights for them where they are switched off", () => {
+  test("omits probers and the operator's permissions for them when they are disabled", () => {
     const objects = renderChart({ probing: { enabled: false } });
     expect([readProberSettings(objects), namesOf(objects).filter((name) => name.includes("prob"))]).toEqual([
       undefined,
@@ -275,7 +275,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     ]);
   });
 
-  test("leaves authorities to cert-manager where that is wanted", () => {
+  test("delegates the CAs to cert-manager on request", () => {
     const kinds = (values: Json): string[] =>
       ofKind(renderChart(values), "Certificate").map(
         ({ metadata, spec }) => `${metadata.name} ${String(spec?.["isCA"])}`,
@@ -287,7 +287,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     expect(containers[0]?.args).toContain("--authority=cert-manager");
   });
 
-  test("lets in what its processes listen for, except health checks, and nothing else", () => {
+  test("allows ingress only to the ports of its processes, excluding health checks", () => {
     const objects = renderChart();
     const listening = listPodSpecs(objects)
       .filter(({ spec }) => spec["hostNetwork"] !== true)
@@ -350,7 +350,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       clusters: [{ name: "hamburg", server: "https://10.0.0.1:6443", certificateAuthority }],
     };
 
-    test("is not there unless it is wanted, and says what it needs", () => {
+    test("is disabled by default, and names its required values", () => {
       expect(namesOf(renderChart()).filter((name) => name.includes("console"))).toEqual([]);
       const { status, stderr } = templateChart({ console: { enabled: true } });
       expect({ status, stderr }).toMatchObject({
@@ -359,7 +359,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       });
     });
 
-    test("has no right and no token, and is told what the values say", () => {
+    test("has no permissions or token, and is configured from the values", () => {
       const objects = renderChart({ console: wanted });
       const spec = findPodSpec(objects, "Deployment twinrun-console");
       expect(spec).toMatchObject({ serviceAccountName: "twinrun-console", automountServiceAccountToken: false });
@@ -432,13 +432,13 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       return parseOperatorFlags(args.slice(args.indexOf("src/main/operator.ts") + 1)).vault;
     };
 
-    test("is not there unless it is wanted, and neither are the operator's rights for it", () => {
+    test("is disabled by default, as are the operator's permissions for it", () => {
       const names = namesOf(renderChart()).filter((name) => /vault|operator-recovery/.test(name));
       expect([names, flagsOf({})]).toEqual([[], undefined]);
       expect(namesOf(renderChart({ vault })).filter((name) => name === "twinrun-operator-recovery")).toHaveLength(4);
     });
 
-    test("has the pod of a quorum: no rights, no token, probes by files, bounded memory", () => {
+    test("has a pod like the quorum's: no permissions, no token, file-based probes, bounded memory", () => {
       const objects = renderChart({ vault });
       const spec = findPodSpec(objects, "StatefulSet twinrun-vault");
       expect(spec).toMatchObject({
@@ -463,7 +463,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       expect(policy?.spec).toMatchObject({ ingress: [{ ports: [{ port: 7_443 }, { port: 9_443 }] }] });
     });
 
-    test("is told what the values say", () => {
+    test("is configured from the values", () => {
       const map = ofKind(renderChart({ vault }), "ConfigMap").find(({ metadata }) => metadata.name === "twinrun-vault");
       const { data } = map as unknown as { readonly data: Readonly<Record<string, string>> };
       expect(parseVaultConfig(parse(data["vault.yaml"] ?? ""), "vault.yaml")).toMatchObject({
@@ -487,7 +487,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       expect(volumes).toContainEqual({ name: "copies", secret: expect.objectContaining({ secretName: "s3-account" }) });
     });
 
-    test("is named to the operator, with what its pods need to read from it", () => {
+    test("is configured in the operator, with the settings that pods need to read from it", () => {
       const image = expect.stringContaining("docker.io/twinrun/twinrun:");
       expect(flagsOf({ vault, imagePullSecrets: ["one", "two"] })).toMatchObject({
         service: "twinrun-vault",
@@ -513,12 +513,12 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     const outside = { urlPath: "/etc/twinrun/secret/heartbeat" };
     const watchdog = { enabled: true, alertmanagers: [{ url }], outside, secret, expectsMonitoring: true };
 
-    test("is not there unless it is wanted, and then needs somebody who tells people", () => {
+    test("is disabled by default, and requires a notification receiver", () => {
       expect(namesOf(renderChart({}))).not.toContain("twinrun-watchdog");
       expect(templateChart({ watchdog: { enabled: true } }).stderr).toContain("watchdog.alertmanagers");
     });
 
-    test("is told what the values say, and agents and operator where it is", () => {
+    test("is configured from the values, and agents and operator get its address", () => {
       const objects = renderChart({ watchdog });
       const map = ofKind(objects, "ConfigMap").find(({ metadata }) => metadata.name === "twinrun-watchdog");
       const { data } = map as unknown as { readonly data: Readonly<Record<string, string>> };
@@ -542,7 +542,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       expect(args?.join(" ")).toContain(`${flags} src/main/watchdog.ts`);
     });
 
-    test("runs without rights, and is reached where it listens", () => {
+    test("runs without permissions, and is reachable on its port", () => {
       const objects = renderChart({ watchdog });
       expect(findPodSpec(objects, "Deployment twinrun-watchdog")).toMatchObject({
         automountServiceAccountToken: false,
@@ -572,7 +572,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
   });
 
   describe("CRDs", () => {
-    test("are kept when the chart goes, unless told", () => {
+    test("are retained on uninstall by default", () => {
       const keep = (values: Json): unknown[] =>
         ofKind(renderChart(values), "CustomResourceDefinition").map(
           ({ metadata }) => metadata.annotations?.["helm.sh/resource-policy"],
@@ -591,7 +591,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
   });
 
   describe("the quorum", () => {
-    test("keeps its records in an etcd of three on nodes of their own", () => {
+    test("stores its records in a three-member etcd on separate nodes", () => {
       const objects = renderChart();
       const members = ofKind(objects, "StatefulSet");
       expect(namesOf(members)).toEqual(["twinrun-etcd-0", "twinrun-etcd-1", "twinrun-etcd-2"]);
@@ -619,7 +619,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       });
     });
 
-    test("has as many replicas as the nodes that the store is meant for, unless somebody says otherwise", () => {
+    test("defaults to as many replicas as the nodes that the store is designed for", () => {
       const count = (quorum: object): unknown => {
         const isQuorum = ({ metadata }: { metadata: { name: string } }): boolean => metadata.name === "twinrun-quorum";
         return ofKind(renderChart({ quorum }), "Deployment").find(isQuorum)?.["spec"];
@@ -643,7 +643,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
       });
     });
 
-    test("or is elsewhere", () => {
+    test("or is external", () => {
       const objects = renderChart({ quorum: { install: false, externalEndpoints: ["10.0.0.9:7000"] } });
       expect(namesOf(objects).filter((name) => /quorum|etcd/.test(name))).toEqual([]);
       const [agent] = findPodSpec(objects, "DaemonSet twinrun-agent").containers;
@@ -652,7 +652,7 @@ const namesOf = (objects: readonly ChartObject[]): string[] => objects.map(({ me
     });
   });
 
-  test("has figures and alerts for Prometheus only where there is one, and only if wanted", () => {
+  test("has Prometheus metrics and alerts only if Prometheus is installed and they are enabled", () => {
     const kinds = (values: Json, ...more: string[]): string[] =>
       renderChart(values, ...more)
         .filter(({ apiVersion }) => apiVersion.startsWith("monitoring.coreos.com/"))

@@ -54,7 +54,7 @@ export const zoneAffinity = {
   },
 };
 
-/** What every component accepts. */
+/** Pod values that every component accepts. */
 export const podValues = {
   affinity: zoneAffinity,
   extraEnv: [
