@@ -1,4 +1,6 @@
-/** The guest's clocks against this host's: checkpoints and takeovers cost them nothing, a person's pause stops them. */
+/**
+ * Guest clocks compared with the host's: they lose no time in checkpoints and takeovers, and stop during a user's pause.
+ */
 import { afterEach, describe, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -34,7 +36,7 @@ afterEach(async () => {
 
 type Running = { readonly guest: GuestQemu; readonly shim: Shim; readonly checkpointer: Checkpointer };
 
-/** Kills `guest` and goes on in `standbyQemu` after `outageMs`. */
+/** Kills `guest` and resumes it in `standbyQemu` after `outageMs`. */
 async function takeOver(
   { guest, checkpointer }: Pick<Running, "guest" | "checkpointer">,
   standbyQemu: GuestQemu,
@@ -78,13 +80,13 @@ async function start(build: (typeof builds)[number], options: Partial<GuestQemuO
   return { guest, shim, checkpointer };
 }
 
-/** What the TSC lost, in ms, by its pace between the first two readings. */
+/** The time that the TSC lost, in ms, based on its rate between the first two readings. */
 function lostTscMs(first: GuestClocks, second: GuestClocks, last: GuestClocks): number {
   const ticksPerMs = (second.tsc - first.tsc) / (second.atMs - first.atMs);
   return last.atMs - second.atMs - (last.tsc - second.tsc) / ticksPerMs;
 }
 
-/** A clock that stops with its guest loses all of `stoppedMs`. `make bench` measures how exact one is that does not. */
+/** A clock that stops with its guest loses all of `stoppedMs`. `make bench` measures the exact drift. */
 function expectNotLost(driftMs: number, stoppedMs: number): void {
   expect(Math.abs(driftMs)).toBeLessThan(stoppedMs / 4);
 }
@@ -113,7 +115,7 @@ describe.each(builds)("$name", (build) => {
     expect(after.stepsBack).toBe(0);
   });
 
-  test("a guest that somebody paused stands still, also when it is captured meanwhile; one the engine stopped does not", async () => {
+  test("a user's pause stops the clocks, even across a capture; a stop by the engine does not", async () => {
     const { guest, shim, checkpointer } = await start(build);
     const before = await readClocks(guest);
     await guest.qmp.execute("stop", {});
@@ -156,7 +158,7 @@ describe.each(builds)("$name", (build) => {
   });
 
   test(
-    "Linux on two processors keeps its time through checkpoints and a takeover",
+    "Linux on two CPUs keeps its time through checkpoints and a takeover",
     async () => {
       const { guest, checkpointer } = await start(build, { load: ["clock"], extra: ["-smp", "2"] });
       const standbyQemu = await guest.startStandby();
@@ -175,7 +177,7 @@ describe.each(builds)("$name", (build) => {
       }
       const afterMs = performance.now();
       await sleep(WATCH_MS);
-      // Less than a second: KVM takes a TSC that is restored within one of its own for the same.
+      // Less than a second: KVM treats a restored TSC within one second of its own as identical.
       await takeOver({ guest, checkpointer }, standbyQemu, 700);
       const takenOverMs = performance.now();
       await sleep(WATCH_MS);

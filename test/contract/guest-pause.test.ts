@@ -1,6 +1,5 @@
 /**
- * A guest that its engine means to stand still, and others who tell QEMU to let it go on: with a real QEMU and two monitors, as
- * libvirt has one of its own.
+ * Attempts to resume a guest that its engine has paused. Uses a real QEMU with two monitors, because libvirt has its own.
  */
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { once } from "node:events";
@@ -48,10 +47,10 @@ const fail = (): never => {
   throw new Error("there is no QEMU");
 };
 
-/** The engine before is gone. */
+/** The previous engine has exited. */
 let unwatch = (): void => undefined;
 
-/** As an engine that has just attached holds it. */
+/** Takes control of the guest's run state, as a newly attached engine does. */
 async function holdGuest(mark: PauseMark | undefined): Promise<GuestPause> {
   const { status } = await guest.qmp.execute("query-status", {});
   const pause = new GuestPause(guest.qmp, status, { mark, log: silentLog });
@@ -68,14 +67,14 @@ async function expectStandsStill(): Promise<void> {
   expect(guest.lastTick()).toBe(tick);
 }
 
-/** For the stop that answers a cont which nobody refused. */
+/** Waits for the stop that follows a cont that was not refused. */
 async function untilStopped(): Promise<void> {
   while ((await guest.qmp.execute("query-status", {})).running) {
     await sleep(5);
   }
 }
 
-/** Word for word what libvirt says; returns QEMU's answer. */
+/** Sends libvirt's exact command and returns QEMU's response. */
 async function resumeAsLibvirt(): Promise<string> {
   const socket = connect(libvirtPath);
   let heard = "";
@@ -98,7 +97,7 @@ function openMark(): PauseMark {
   return shim;
 }
 
-describe("while the engine means it to stand", () => {
+describe("while the engine has paused the guest", () => {
   test("[cont-refused] libvirt's cont is refused: the guest does not run for a moment", async () => {
     const events: string[] = [];
     const pause = await holdGuest(openMark());
@@ -129,7 +128,7 @@ describe("while the engine means it to stand", () => {
     await guest.waitForTick(guest.lastTick() + 3);
   });
 
-  test("an engine that dies meanwhile leaves it standing for the next one, which lets it go on", async () => {
+  test("the guest stays paused if the engine dies, and the next engine resumes it", async () => {
     const mark = openMark();
     await (await holdGuest(mark)).begin();
     expect(await resumeAsLibvirt()).toContain("GenericError");
@@ -140,8 +139,8 @@ describe("while the engine means it to stand", () => {
   });
 });
 
-describe("a person's pause", () => {
-  test("outlives a stop of the engine's, and its end is the person's", async () => {
+describe("a user's pause", () => {
+  test("survives a stop by the engine, and only the user ends it", async () => {
     const pause = await holdGuest(openMark());
     await other.execute("stop", {});
     await pause.begin();
@@ -163,7 +162,7 @@ describe("a person's pause", () => {
     await expectStandsStill();
   });
 
-  test("of a QEMU that no engine has held may be an old engine's: it is let go on", async () => {
+  test("is resumed if no engine has marked the QEMU, because an old engine may have caused it", async () => {
     await other.execute("stop", {});
     await (await holdGuest(openMark())).end();
     await guest.waitForTick(guest.lastTick() + 3);

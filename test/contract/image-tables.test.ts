@@ -20,7 +20,7 @@ const MIB = 2 ** 20;
 const BLOCK = 4 * MIB;
 const { signal } = new AbortController();
 
-/** It spans two tables of a VMDK, has a stretch across two blocks, and ends within a cluster. */
+/** It spans two tables of a VMDK, has an extent across two blocks, and ends within a cluster. */
 const disk = Buffer.alloc(33 * MIB + 3 * 512);
 disk.fill("text that can be packed ", 512, 200 * KIB);
 randomBytes(150 * KIB).copy(disk, BLOCK - 70 * KIB);
@@ -81,7 +81,7 @@ async function write(format: ImageFormat, content: Buffer): Promise<Buffer> {
   return Buffer.from(await assembleImage(format, content.length, await Promise.all(pieces)).arrayBuffer());
 }
 
-describe("what qemu-img writes is read as the disk that it was made of", () => {
+describe("an image written by qemu-img is read as its source disk", () => {
   test.each([
     "qcow2",
     "qcow2 -o compat=0.10",
@@ -112,8 +112,8 @@ describe("what qemu-img writes is read as the disk that it was made of", () => {
   });
 });
 
-describe("what is refused", () => {
-  test("zstd, with the way to import it all the same", async () => {
+describe("rejected images", () => {
+  test("zstd, with a workaround", async () => {
     await expect(open(convert("qcow2 -c -o compression_type=zstd"))).rejects.toThrow(/zstd.*kubectl twinrun import/);
   });
 
@@ -123,7 +123,7 @@ describe("what is refused", () => {
     });
   });
 
-  test("a table that names one cluster again and again, and a directory that does so with a table", async () => {
+  test("a table that repeats one cluster, and a directory that repeats one table", async () => {
     const start = Buffer.from(encodeQcow2Start(2 ** 40, [0]));
     const image = Buffer.concat([start, Buffer.alloc(64 * KIB, 1)]);
     const [directoryAt, tableAt] = [64 * KIB, start.length - 64 * KIB];
@@ -135,7 +135,7 @@ describe("what is refused", () => {
   });
 
   test.each(["qcow2 -c", "vmdk -o subformat=streamOptimized"])(
-    "any byte of the header of %s may be wrong: it is read, or refused in words",
+    "any byte of the header of %s may be wrong: it is read, or rejected with a message",
     async (options) => {
       const image = convert(options);
       const unexpected: unknown[] = [];
@@ -154,7 +154,7 @@ describe("what is refused", () => {
   );
 });
 
-describe("what is written is sound for qemu-img, has the disk in it, and is read again", () => {
+describe("a written image is valid for qemu-img, contains the disk, and can be read back", () => {
   test.each(["qcow2", "vmdk", "raw"] as const)("%s", async (format) => {
     for (const content of [disk, Buffer.alloc(MIB)]) {
       const image = await write(format, content);

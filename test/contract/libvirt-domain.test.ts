@@ -1,9 +1,9 @@
 /**
- * The hook's domains and a real libvirt: its schema, its parser, and the QEMU that it starts of them.
+ * The hook's domains and a real libvirt: its schema, its parser, and the QEMU that it starts from them.
  *
  * libvirt's QEMU driver runs inside of virsh (the URI qemu:///embed), so there is no daemon; as a user without privileges, in a
  * network and mount namespace of its own, with the tap there as KubeVirt would have made it. KubeVirt's paths become paths
- * of the test's folder, and nothing else is changed between the hook and libvirt.
+ * of the test's directory, and nothing else is changed between the hook and libvirt.
  */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "@jest/globals";
 import { execFileSync, spawn, spawnSync, type ChildProcessWithoutNullStreams } from "node:child_process";
@@ -42,14 +42,14 @@ if (obstacle !== undefined) {
 const withLibvirt = obstacle === undefined ? describe : describe.skip;
 
 withLibvirt(`the schema${obstacle === undefined ? "" : ` (skipped: ${obstacle})`}`, () => {
-  test.each(["kubevirt", "libvirt"])("takes the domains made of %s.xml", (name) => {
+  test.each(["kubevirt", "libvirt"])("accepts the domains generated from %s.xml", (name) => {
     for (const path of [golden(name), golden(`${name}.primary`), golden(`${name}.standby`)]) {
       expect(spawnSync("virt-xml-validate", [path, "domain"])).toMatchObject({ status: 0 });
     }
   });
 });
 
-/** Who QEMU runs as: a user that every system has, and that may do nothing. */
+/** QEMU's user: an unprivileged account that exists on every system. */
 const NOBODY = 65_534;
 const DOMAIN = "shop_web-a";
 const QEMU = "/usr/bin/qemu-system-x86_64";
@@ -80,7 +80,7 @@ class Virsh {
     }
   }
 
-  /** What virsh says to one command, its errors included. */
+  /** Runs one virsh command and returns its output, including errors. */
   async run(command: string): Promise<string> {
     const end = randomUUID();
     this.#said = "";
@@ -125,7 +125,7 @@ withLibvirt("libvirt", () => {
   afterAll(async () => {
     const ended = once(virsh.child, "close");
     virsh.child.stdin.end();
-    await ended; // It writes into its folder until then.
+    await ended; // It writes into its directory until then.
     for (const { identity } of listQemus()) {
       await killProcess(identity, silentLog);
     }

@@ -1,4 +1,4 @@
-/** A standby's QEMU that waits for a state is made to boot from its disk instead, as HighAvailability does it; with live QEMUs. */
+/** Cold boot of a standby QEMU that is waiting for state, as in HighAvailability mode. Uses real QEMUs. */
 import { afterEach, describe, expect, test } from "@jest/globals";
 import { closeSync, mkdtempSync, openSync, readSync, rmSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -15,7 +15,7 @@ afterEach(async () => {
   }
 });
 
-/** What the primary's engine sends in such a session. */
+/** Copies the blocks that the primary's engine sends in such a session. */
 async function copyBootBlocks(source: GuestQemu, target: GuestQemu): Promise<void> {
   const places = new Map((await target.placeBlocks()).map(({ name, address }) => [name, Number(address)]));
   const from = openSync(`/proc/${source.pid}/mem`, "r");

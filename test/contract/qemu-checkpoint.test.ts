@@ -1,5 +1,5 @@
 /**
- * The checkpoint primitive, the standby and their promises, against real QEMUs.
+ * The checkpoint primitive, the standby and their guarantees, against real QEMUs.
  */
 import { afterEach, describe, expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
@@ -102,7 +102,7 @@ describe.each(builds)("$name with Linux", (build) => {
       }
     }));
 
-  test("a guest that somebody else resumes during a checkpoint stands still until its end", () =>
+  test("a guest that somebody else resumes during a checkpoint stays paused until its end", () =>
     withLinux(async (guest) => {
       const other = await connectWithRetry(join(guest.directory, "other"), { withinMs: 10_000 });
       cleanUps.push(() => {
@@ -126,7 +126,7 @@ describe.each(builds)("$name with Linux", (build) => {
 });
 
 describe.each(builds)("$name", (build) => {
-  test("a checkpoint shows that a device was plugged in, and QEMU tells which", async () => {
+  test("a checkpoint shows that a device was plugged in, and QEMU reports which", async () => {
     const guest = await start({ build, machine: "pc" });
     await guest.waitForTick(5);
     const checkpointer = await openCheckpointer(guest);
@@ -146,7 +146,7 @@ describe.each(builds)("$name", (build) => {
     expect(describeDeviceChange(before, await readDevices(guest.qmp))).toContain("virtio-balloon-pci plugged");
   });
 
-  test("300 checkpoints in a row: the guest goes on, own stops are not reported", async () => {
+  test("300 checkpoints in a row: the guest keeps running, own stops are not reported", async () => {
     const guest = await start({ build });
     await guest.waitForTick(5);
     const checkpointer = await openCheckpointer(guest);
@@ -199,7 +199,7 @@ describe.each(builds)("$name", (build) => {
     await expect(killed).rejects.toMatchObject({ detail: { code: "QmpClosed" } });
   });
 
-  test("a QEMU that stands still fails the capture in time, and the next one when it goes on succeeds", async () => {
+  test("a hung QEMU makes the capture time out, and the next capture succeeds once it recovers", async () => {
     const guest = await start({ build });
     await guest.waitForTick(5);
     const checkpointer = await openCheckpointer(guest);
@@ -221,7 +221,7 @@ describe.each(builds)("$name", (build) => {
     await guest.waitForTick(guest.lastTick() + 5);
   });
 
-  test.each(["beforeOpen", "whileStopped"])("an engine that dies %s leaves a guest that goes on", async (when) => {
+  test.each(["beforeOpen", "whileStopped"])("an engine that dies %s leaves the guest running", async (when) => {
     const guest = await start({ build });
     await guest.waitForTick(5);
     const fifo = join(guest.directory, "fifo");
@@ -248,12 +248,12 @@ describe.each(builds)("$name", (build) => {
     next.close();
   });
 
-  test("takes over: the guest goes on at the standby from the captured instant", async () => {
+  test("takes over: the guest resumes on the standby from the captured instant", async () => {
     const guest = await start({ build });
     await guest.waitForTick(5);
     const standbyQemu = await startStandby(guest);
     const standby = await Standby.prepare(standbyQemu.qmp, join(standbyQemu.directory, "incoming"));
-    await Standby.prepare(standbyQemu.qmp, "never used: the first one holds"); // What a restarted engine does.
+    await Standby.prepare(standbyQemu.qmp, "never used: the first one holds"); // As a restarted engine does.
     const checkpointer = await openCheckpointer(guest);
     const state = Buffer.alloc(STATE_BYTES_MAX);
     cloneMemory(guest, standbyQemu); // The first pass makes the second, in the pause, quick.
@@ -262,12 +262,12 @@ describe.each(builds)("$name", (build) => {
       cloneMemory(guest, standbyQemu);
       captured = guest.lastTick();
     }, state);
-    await guest.waitForTick(captured + 10); // What the guest does after the capture is lost, rightly.
+    await guest.waitForTick(captured + 10); // The guest's progress after the capture is expected to be lost.
     await guest.kill();
     await standby.activate(state.subarray(0, stateBytes));
     await announceGuest(standbyQemu.qmp);
     await standbyQemu.waitForTick(captured + 5);
-    // From one dot for each count, the first at most one before the capture.
+    // The guest prints one dot per count. The first is at most one count before the capture.
     const dots = standbyQemu.serialText().length;
     expect(Math.abs(standbyQemu.lastTick() - captured - dots)).toBeLessThanOrEqual(1);
     const again = Standby.prepare(standbyQemu.qmp, join(standbyQemu.directory, "incoming"));
@@ -318,7 +318,7 @@ describe.each(builds)("$name", (build) => {
     await standbyQemu.waitForTick(guest.lastTick() + 5);
   });
 
-  test("a state that does not fit fails with the reason, and QEMU ends", async () => {
+  test("an incompatible state fails with the reason, and QEMU exits", async () => {
     const guest = await start({ build });
     const standbyQemu = await startStandby(guest);
     const standby = await Standby.prepare(standbyQemu.qmp, join(standbyQemu.directory, "incoming"));
@@ -366,7 +366,7 @@ function dyingEngine(guest: GuestQemu, fifo: string, when: string): string {
   `;
 }
 
-/** Whether another QEMU could open the disk for writing. */
+/** Checks whether another QEMU could open the disk for writing. */
 async function canLock(path: string): Promise<boolean> {
   const command = spawn("qemu-io", ["-f", "raw", "-c", "write 0 512", path], { stdio: "ignore" });
   return (await new Promise((resolve) => command.once("exit", resolve))) === 0;

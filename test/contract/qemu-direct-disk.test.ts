@@ -1,6 +1,6 @@
 /**
- * The first copy of a guest whose disk is read past the page cache, as KubeVirt has it where it can: what the disk brings while the
- * copy is made changes memory behind the back of whoever looks for written pages.
+ * Initial copy of a guest whose disk uses direct I/O, as KubeVirt prefers. Reads that complete during the copy change
+ * memory without being seen by dirty page tracking.
  */
 import { expect, test } from "@jest/globals";
 import { execFile } from "node:child_process";
@@ -22,7 +22,7 @@ import { GuestQemu } from "../fixtures/replication/guest-qemu.ts";
 import { FaultyDisk } from "../lab/faulty-disk.ts";
 
 const DISK_BYTES = 32 << 20;
-/** The disk is read all the while the test needs it. */
+/** The guest reads the disk for the duration of the test. */
 const READS_PER_SECOND = 40;
 /** Longer than the memory of this guest takes to be copied. */
 const HANGS_S = 2;
@@ -63,7 +63,7 @@ const countDifferent = (one: Buffer, other: Buffer): number =>
 const methods = ["dirtyLog", "userfaultfd"] as const;
 
 test.each(methods)(
-  "the standby has what a disk brought that answered late: %s",
+  "the standby has the data of a disk read that completed late: %s",
   async (method) => {
     const directory = mkdtempSync(join(tmpdir(), "twinrun-direct-"));
     const path = join(directory, "guest", "disk.raw");
@@ -87,7 +87,7 @@ test.each(methods)(
       const lacking = new PageSet(memory.pageCount);
       const standby = new Standby(memory.pageCount * PAGE_BYTES);
       memory.startTracking();
-      // What the guest has asked for is on its way now. By another process, which goes on if this one comes upon the disk.
+      // The guest's reads are in flight now. Use another process, which keeps running if this one blocks on the disk.
       const hangs = run("sh", ["-c", `kill -STOP ${disk.pid}; sleep ${HANGS_S}; kill -CONT ${disk.pid}`]);
       await sleep(200);
       memory.startTracking();

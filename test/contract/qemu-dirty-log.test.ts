@@ -1,4 +1,4 @@
-/** QEMU's dirty log, as the shim reads it through functions that QEMU promises to nobody. */
+/** QEMU's dirty log, which the shim reads through internal QEMU functions without a stable API. */
 import { afterEach, describe, expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
 import { copyFileSync, existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** Images as qemu-img makes them, and as nobody should: looked at by the command line with the real qemu-img. */
+/** Inspection of valid and malformed images by the CLI, with the real qemu-img. */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { execFileSync } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
@@ -63,7 +63,7 @@ async function expectRefusal(name: string, { code, names = "" }: Refusal): Promi
   await expect(look(name)).rejects.toMatchObject({ cause, message: expect.stringContaining(names) });
 }
 
-describe("every form that is taken becomes the same raw disk", () => {
+describe("every supported format converts to the same raw disk", () => {
   test.each(["plain.qcow2", "old.qcow2", "packed.qcow2", "extended.qcow2", "sparse.vmdk", "stream.vmdk", "fixed.vhd"])(
     "%s",
     async (name) => {
@@ -100,7 +100,7 @@ describe("every form that is taken becomes the same raw disk", () => {
   });
 });
 
-describe("images that are not what they should be", () => {
+describe("invalid images", () => {
   const makes: Readonly<Record<string, () => void>> = {
     "backing.qcow2": () => {
       qemuImg("create", "-q", "-f", "qcow2", "-b", "/etc/passwd", "-F", "raw", file("backing.qcow2"));
@@ -115,7 +115,7 @@ describe("images that are not what they should be", () => {
     "huge.qcow2": () => {
       qemuImg("create", "-q", "-f", "qcow2", file("huge.qcow2"), "60T");
     },
-    // LUKS would do as well, but qemu-img measures the processor for it, and gives up where others have it.
+    // LUKS would also work, but qemu-img benchmarks the CPU for it and fails on a busy host.
     "encrypted.qcow2": () => {
       const secret = ["--object", "secret,id=s,data=geheim", "-o", "encrypt.format=aes,encrypt.key-secret=s"];
       qemuImg("create", "-q", "-f", "qcow2", ...secret, file("encrypted.qcow2"), "1M");
@@ -199,7 +199,7 @@ describe("OVAs", () => {
   };
   const disk = (): Buffer => readFileSync(file("stream.vmdk"));
 
-  test("what is exported is imported, checked against its sums", async () => {
+  test("an exported OVA is imported and verified against its checksums", async () => {
     const convert = async (
       from: { readonly rawPath: string },
       to: string,
@@ -231,7 +231,7 @@ describe("OVAs", () => {
     }
   });
 
-  test("one without sums is taken, and that is said", async () => {
+  test("one without checksums is accepted with a warning", async () => {
     writeArchive("bare.ova", [
       { path: "web.ovf", content: wish() },
       { path: "web-disk1.vmdk", content: disk() },
@@ -317,7 +317,7 @@ describe("OVAs", () => {
     await expectRefusal("bad.ova", refusal);
   });
 
-  test("refused: one that is cut off", async () => {
+  test("refused: one that is truncated", async () => {
     writeArchive("cut.ova", [
       { path: "web.ovf", content: wish() },
       { path: "web-disk1.vmdk", content: disk() },

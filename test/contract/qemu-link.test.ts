@@ -1,6 +1,6 @@
 /**
- * The hook takes the link of a standby's network card down and nobody takes it up again: QEMU does, with the state that it
- * loads. The guest numbers its datagrams, and they come out of QEMU as UDP (a socket netdev).
+ * Link state after a takeover. The hook sets the standby's NIC link down, and QEMU restores it from the loaded state.
+ * The guest numbers its datagrams, which leave QEMU as UDP (a socket netdev).
  */
 import { afterEach, expect, test } from "@jest/globals";
 import { createSocket } from "node:dgram";

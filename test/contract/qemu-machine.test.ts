@@ -1,4 +1,4 @@
-/** What is read of a machine, against live QEMUs: the parts that a copy of their output cannot prove. */
+/** Machine inspection against real QEMUs, for the cases that recorded output cannot cover. */
 import { afterEach, expect, describe, test } from "@jest/globals";
 import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -36,7 +36,7 @@ describe.each(builds)("$name", (build) => {
     return guest;
   };
 
-  test("an ordinary machine: its shape is read, nothing is in the way", async () => {
+  test("an ordinary machine has a layout and no blockers", async () => {
     const guest = await start(() => [
       ..."-smp 2 -device VGA -netdev user,id=n0 -device virtio-net-pci,netdev=n0".split(" "),
     ]);
@@ -57,7 +57,7 @@ describe.each(builds)("$name", (build) => {
     }
   });
 
-  test("a standby reads the same shape as its primary", async () => {
+  test("a standby reads the same layout as its primary", async () => {
     const guest = await start(() => ["-device", "VGA"]);
     const standby = await guest.startStandby();
     cleanUps.push(() => standby.kill());
@@ -71,7 +71,7 @@ describe.each(builds)("$name", (build) => {
     expect(withoutAddress(theirs)).toEqual(withoutAddress(ours));
   });
 
-  test("every obstacle is named at once", async () => {
+  test("all blockers are reported together", async () => {
     const guest = await start((directory) => {
       execFileSync("qemu-img", ["create", "-q", "-f", "qcow2", join(directory, "more.qcow2"), "16M"]);
       return [

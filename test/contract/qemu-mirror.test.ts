@@ -16,14 +16,14 @@ import { COUNT_DISK_OFFSET, GuestQemu, provideQemuBuilds } from "../fixtures/rep
 
 const builds = await provideQemuBuilds();
 
-/** A standby's disk in memory, that can be told to take nothing for a while. */
+/** An in-memory standby disk that can block writes temporarily. */
 class Sink implements MirrorSink {
   readonly bytes: Buffer;
   writes = 0;
   full: Promise<void> | undefined;
-  /** How often somebody had to wait for that. */
+  /** The number of times that a writer had to wait. */
   refusals = 0;
-  /** Set, writes wait for it. */
+  /** While this is set, writes wait for it. */
   unheard: Promise<void> | undefined;
 
   constructor(bytes: number) {
@@ -40,7 +40,7 @@ class Sink implements MirrorSink {
   }
 
   noteDiscard(): void {
-    // The zeros that follow are all that is looked at here.
+    // Only the zeros that follow are checked here.
   }
 
   acknowledged(): Promise<void> | undefined {
@@ -91,7 +91,7 @@ describe.each(builds)("$name", (build) => {
     rmSync(directory, { recursive: true });
   });
 
-  test("at every stop the target has what the disk has", async () => {
+  test("the target matches the disk at every stop", async () => {
     await listen();
     const mirror = await startMirror();
     const checkpointer = await Checkpointer.open(guest.qmp, join(directory, "fifo"));
@@ -115,7 +115,7 @@ describe.each(builds)("$name", (build) => {
     await checkpointer.close();
   });
 
-  test("a target that goes away, and mirrors that end with writes under way, cost the guest nothing", async () => {
+  test("a lost target, and mirrors that end with writes in flight, do not affect the guest", async () => {
     const events: string[] = [];
     watchGuest(guest.qmp, ({ tag }) => events.push(tag));
     for (let round = 0; round < 15; round++) {
@@ -136,14 +136,14 @@ describe.each(builds)("$name", (build) => {
     await guest.waitForTick(guest.lastTick() + 5);
   });
 
-  test("a target that takes nothing blocks the guest until it is closed", async () => {
+  test("a stalled target blocks the guest until it is closed", async () => {
     const server = await listen();
     const mirror = await startMirror();
     sink.full = new Promise(() => undefined);
     while (sink.refusals === 0) {
       await sleep(20);
     }
-    // What was refused may be a part of the copy, and the guest goes on until it writes itself.
+    // The blocked write may belong to the bulk copy, so the guest runs until its own next write.
     let tick = NaN;
     while (guest.lastTick() !== tick) {
       tick = guest.lastTick();
@@ -155,7 +155,7 @@ describe.each(builds)("$name", (build) => {
     await guest.waitForTick(tick + 5);
   });
 
-  test("what a dead process left is removed, and the guest runs on", async () => {
+  test("leftovers of a dead process are removed, and the guest keeps running", async () => {
     await listen();
     await startMirror();
     guest.qmp.close();
@@ -168,7 +168,7 @@ describe.each(builds)("$name", (build) => {
     next.close();
   });
 
-  test("a target of another size is refused by name, and nothing stays", async () => {
+  test("a target of another size is refused with a specific error, without leftovers", async () => {
     sink = new Sink(sink.bytes.length / 2);
     await listen();
     await expect(startMirror()).rejects.toMatchObject({ detail: { code: "MirrorNotStarted", device: "disk0" } });
@@ -184,8 +184,8 @@ describe.each(builds)("$name", (build) => {
     expect((await guest.qmp.execute("query-status", {})).status).toBe("paused");
   });
 
-  // Before QEMU 8.0 such a start ends QEMU with a segmentation fault, unless the guest stands still. On a busy host any QEMU may also
-  // end by an assertion of its own, once in some hundred rounds and with or without a stop: that is no fault of the start.
+  // Before QEMU 8.0 such a start causes a segmentation fault unless the guest is paused. On a busy host any QEMU may
+  // also fail an internal assertion, once in a few hundred rounds, paused or not. That is unrelated to the start.
   test("[mirror-iothread] a disk with a thread of its own is mirrored again and again while the guest writes without pause", async () => {
     await guest.kill();
     rmSync(guest.directory, { recursive: true });
@@ -212,7 +212,7 @@ describe.each(builds)("$name", (build) => {
     await guest.waitForTick(guest.lastTick() + 5);
   }, 120_000);
 
-  test("a QEMU that has to wait for a processor while its mirror starts is not cut off from the target", async () => {
+  test("a QEMU that has to wait for a CPU while its mirror starts is not cut off from the target", async () => {
     await listen();
     const batch = guest.qmp.batch.bind(guest.qmp);
     guest.qmp.batch = (requests, options) => {
@@ -231,10 +231,10 @@ describe.each(builds)("$name", (build) => {
     await mirror.stop();
   });
 
-  test("a target that answers nothing does not keep the guest stopped when its mirror starts", async () => {
+  test("an unresponsive target does not keep the guest stopped when its mirror starts", async () => {
     await listen();
     let answers = 0;
-    sink.room = () => ((answers += 1) === 1 ? undefined : new Promise(() => undefined)); // It greets, and that is all.
+    sink.room = () => ((answers += 1) === 1 ? undefined : new Promise(() => undefined)); // It only completes the handshake.
     const failed = expect(startMirror()).rejects.toMatchObject({ detail: { code: "MirrorNotStarted" } });
     await sleep(500);
     while (!(await guest.qmp.execute("query-status", {})).running) {

@@ -1,6 +1,4 @@
-/**
- * A qcow2 disk is made raw under a guest that stands still, and under a standby that waits for its state: against real QEMUs.
- */
+/** Conversion of a qcow2 disk to raw, for a paused guest and for a standby that waits for state. Uses real QEMUs. */
 import { afterEach, describe, expect, test } from "@jest/globals";
 import {
   closeSync,
@@ -75,7 +73,7 @@ async function readDisk(guest: GuestQemu): Promise<unknown> {
   return { driver: disk?.driver, path: disk?.path, bytes: disk?.bytes };
 }
 
-/** What the guest has counted to, as its disk says. */
+/** Reads the guest's counter from its disk. */
 function readCount(path: string): number {
   const descriptor = openSync(path, "r");
   const count = Buffer.alloc(4);
@@ -85,18 +83,21 @@ function readCount(path: string): number {
 }
 
 describe.each(builds)("$name", (build) => {
-  test.each<Bus>(["virtio", "scsi", "sata"])("a %s disk is made raw, and its guest goes on in it", async (bus) => {
-    const guest = await start(build, bus);
-    await guest.waitForTick(5);
-    const { bytes } = (await readDisk(guest)) as { readonly bytes: number };
-    await makeRaw(guest);
-    expect(await readDisk(guest)).toEqual({ driver: "raw", path: rawPath(guest), bytes });
-    // The boot sector came along, and what is counted from now on goes into the raw image.
-    expect(readFileSync(rawPath(guest)).subarray(0, 512)).toEqual(readFileSync(guest.diskPath).subarray(0, 512));
-    const count = guest.lastTick();
-    await guest.waitForTick(count + 5);
-    expect(readCount(rawPath(guest))).toBeGreaterThanOrEqual(count + 4);
-  });
+  test.each<Bus>(["virtio", "scsi", "sata"])(
+    "a %s disk is converted to raw, and its guest resumes on it",
+    async (bus) => {
+      const guest = await start(build, bus);
+      await guest.waitForTick(5);
+      const { bytes } = (await readDisk(guest)) as { readonly bytes: number };
+      await makeRaw(guest);
+      expect(await readDisk(guest)).toEqual({ driver: "raw", path: rawPath(guest), bytes });
+      // The boot sector was copied, and new counter values go to the raw image.
+      expect(readFileSync(rawPath(guest)).subarray(0, 512)).toEqual(readFileSync(guest.diskPath).subarray(0, 512));
+      const count = guest.lastTick();
+      await guest.waitForTick(count + 5);
+      expect(readCount(rawPath(guest))).toBeGreaterThanOrEqual(count + 4);
+    },
+  );
 
   test.each<Bus>(["virtio", "scsi", "sata"])(
     "a standby's %s disk is swapped, and has the primary's size",
@@ -130,7 +131,7 @@ describe.each(builds)("$name", (build) => {
     },
   );
 
-  test("a full volume is told, and the disk stays as it was", async () => {
+  test("a full volume is reported, and the disk is unchanged", async () => {
     const guest = await start(build, "virtio");
     const volume = join(guest.directory, "volume");
     mkdirSync(volume);
@@ -151,7 +152,7 @@ describe.each(builds)("$name", (build) => {
     await guest.waitForTick(guest.lastTick() + 5);
   });
 
-  test("what an engine left that died over it is removed", async () => {
+  test("leftovers of an engine that died during the conversion are removed", async () => {
     const guest = await start(build, "virtio");
     await guest.qmp.execute("stop", {});
     await addRaw(guest);

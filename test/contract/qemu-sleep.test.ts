@@ -34,7 +34,7 @@ const command = async (guest: GuestQemu, line: string): Promise<void> => {
   expect(await guest.qmp.execute("human-monitor-command", { "command-line": line })).toBe("");
 };
 
-/** The guest itself says that it is awake. */
+/** The guest itself reports that it is awake. */
 async function expectAwakeAfter(guest: GuestQemu, wake: string): Promise<void> {
   const tick = guest.lastTick();
   await command(guest, wake);
@@ -66,13 +66,13 @@ describe.each(builds)("$name", (build) => {
       expect(hasRunGuest(await readStatus(guest))).toBe(true);
       await untilAsleep(guest);
     }
-    await guest.qmp.execute("stop", {}); // By a person, who finds it as he left it.
+    await guest.qmp.execute("stop", {}); // A user's pause, which must preserve the guest's state.
     const paused = await readStatus(guest);
     await capture();
     expect(await readStatus(guest)).toBe(paused);
     await guest.qmp.execute("cont", {});
 
-    // The standby was made when guests could not sleep any more.
+    // The standby was created after sleep states had been disabled.
     const extra = ["-global", "PIIX4_PM.disable_s3=1", "-incoming", "defer", "-S"];
     const target = await GuestQemu.start({ ...options, directory: join(directory, "standby"), extra });
     cleanUps.push(() => target.kill());

@@ -54,7 +54,7 @@ describe.each(kinds)("$name", ({ start }) => {
     rmSync(directory, { recursive: true });
   });
 
-  test("greets with its version and answers", async () => {
+  test("greets with its version and responds", async () => {
     expect(qmp.version.major).toBeGreaterThanOrEqual(7);
     expect(await qmp.execute("query-status", {})).toMatchObject({ status: "running", running: true });
     expect(await qmp.hasCommand("stop")).toBe(true);
@@ -71,7 +71,7 @@ describe.each(kinds)("$name", ({ start }) => {
     });
   });
 
-  test("a batch is answered in its order and goes on after a failure", async () => {
+  test("a batch is answered in its order and continues after a failure", async () => {
     const outcomes = await qmp.batch([
       { command: "stop", args: {} },
       { command: "query-status", args: {} },
@@ -84,7 +84,7 @@ describe.each(kinds)("$name", ({ start }) => {
     expect(outcomes[4]).toMatchObject({ value: { running: true } });
   });
 
-  test("an event comes before the answer of the command that caused it", async () => {
+  test("an event comes before the response to the command that caused it", async () => {
     const seen: string[] = [];
     const unsubscribe = qmp.onEvent(({ event, atMs }: QmpEvent) => {
       expect(atMs).toBeGreaterThan(1_600_000_000_000);
@@ -122,7 +122,7 @@ describe.each(kinds)("$name", ({ start }) => {
     client.close();
   });
 
-  test("when the monitor goes everything settles", async () => {
+  test("all pending commands settle when the monitor closes", async () => {
     const reason = qmp.closed;
     const pending = qmp.execute("query-status", {}).catch((error: unknown) => error);
     await monitor.end();
@@ -133,7 +133,7 @@ describe.each(kinds)("$name", ({ start }) => {
     expect(qmp.isOpen).toBe(false);
   });
 
-  test("nobody there is told with the path", async () => {
+  test("a connection error includes the socket path", async () => {
     const nowhere = connectWithRetry(join(directory, "nowhere"), { withinMs: 30 });
     await expect(nowhere).rejects.toMatchObject({
       detail: { code: "QmpUnreachable", path: join(directory, "nowhere") },

@@ -1,4 +1,4 @@
-/** Real QEMUs note what a guest writes while no mirror shows it, and tell of it beside the mirror that comes then. */
+/** Dirty bitmaps in real QEMUs: writes made without a mirror are recorded, and reported once the next mirror starts. */
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -35,14 +35,14 @@ describe.each(builds)("$name", (build) => {
     rmSync(directory, { recursive: true });
   });
 
-  test("what was written before the mirror is told beside it", async () => {
+  test("writes from before the mirror are reported while it runs", async () => {
     const { size: bytes } = statSync(guest.diskPath);
     const unseen = watch(bytes);
     const found: UnseenWrite[] = [];
     const note = (write: UnseenWrite): void => {
       found.push(write);
     };
-    expect(await unseen.take(note)).toBe(false); // Nobody had asked QEMU to note anything.
+    expect(await unseen.take(note)).toBe(false); // Recording was never started.
     await guest.waitForTick(guest.lastTick() + 5);
 
     const path = join(directory, "nbd");
@@ -69,7 +69,7 @@ describe.each(builds)("$name", (build) => {
   test.each([
     { when: "before the export", isExported: false },
     { when: "while it read", isExported: true },
-  ])("the server of an engine that died $when is not in the way of the next one", async ({ isExported }) => {
+  ])("the server of an engine that died $when does not block the next one", async ({ isExported }) => {
     const unseen = watch(statSync(guest.diskPath).size);
     await unseen.note();
     const addr = { type: "unix", data: { path: join(directory, "unseen.sock") } } as const;
@@ -85,7 +85,7 @@ describe.each(builds)("$name", (build) => {
     expect(await countBitmaps()).toBe(1);
   });
 
-  test("a disk whose size QEMU does not know yet has no bitmap, at which QEMU would end itself", async () => {
+  test("a disk whose size QEMU does not know yet has no bitmap, which would crash QEMU", async () => {
     const { size: bytes } = statSync(guest.diskPath);
     await watch(bytes).note();
     expect(await countBitmaps()).toBe(1);

@@ -1,8 +1,8 @@
 /**
- * A vault, its storage daemon or both are killed, at each step of a cut and of a merge and at random: every whole point stays
+ * A vault, its storage daemon or both are killed, at each step of a cut and of a merge and at random: every complete point stays
  * as it was.
  *
- * TWINRUN_VAULT_KILLS=500 adds so many random kills to the few that there always are.
+ * TWINRUN_VAULT_KILLS=500 adds that many random kills to the default few.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { once } from "node:events";
@@ -53,7 +53,7 @@ async function writeUntilKilled(how: readonly string[], afterMs?: number): Promi
   return { ...points.learn(said), said };
 }
 
-/** Resolves nothing: it looks without a pause, until the header of a layer changes. */
+/** Busy-waits until the header of a layer changes. */
 function awaitRename(): void {
   const folder = join(directory, "layers");
   const files = readdirSync(folder).map((file) => openSync(join(folder, file), "r"));
@@ -93,21 +93,21 @@ test.each([
   "pointMoved",
   "layersRemoved",
 ])(
-  "[vault-kill-steps] a kill at the step %s hurts no point",
+  "[vault-kill-steps] a kill at the step %s corrupts no point",
   async (step) => {
     await comparePoints(await writeUntilKilled([step, victims[seed % 3] ?? ""]));
   },
   120_000,
 );
 
-test("[vault-kill-rename] a kill in the middle of the rename that ends a merge hurts no point", async () => {
+test("[vault-kill-rename] a kill in the middle of the rename that ends a merge corrupts no point", async () => {
   const ended = await writeUntilKilled(["rename"]);
   expect(ended.said).toContain("renames");
   expect(await comparePoints(ended)).toBeGreaterThan(1);
 }, 120_000);
 
 test(
-  "[vault-kill-random] a kill at any moment hurts no point",
+  "[vault-kill-random] a kill at any moment corrupts no point",
   async () => {
     for (let count = 0; count < randomKills; count++) {
       await comparePoints(await writeUntilKilled([], random.below(1500)));

@@ -1,9 +1,9 @@
 /**
- * The computer of a vault loses power while points are cut and merged: every point that was kept is whole.
+ * Power loss on a vault's host while points are cut and merged: every committed point stays intact.
  *
- * The store lies on a filesystem whose disk is a file that a storage daemon serves. A snapshot of that disk is what a loss of
- * power leaves: all that the kernel had written, and nothing of what was still in memory. TWINRUN_VAULT_POWER_CUTS=50 adds so
- * many to the few that there always are.
+ * The store is on a filesystem whose disk is a file served by a storage daemon. A snapshot of that disk simulates a
+ * power loss: it has all that the kernel had written, and nothing that was still in memory. TWINRUN_VAULT_POWER_CUTS=50
+ * adds that many power cuts to the default few.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
@@ -36,7 +36,7 @@ afterAll(() => {
   rmSync(directory, { recursive: true });
 });
 
-/** The kernel may still be ending who had it open. */
+/** Processes that had it open may still be exiting. */
 async function unmount(): Promise<void> {
   const endMs = Date.now() + 30_000;
   for (;;) {
@@ -113,7 +113,7 @@ async function losePower(disk: string, seed: number, afterMs: number): Promise<s
 }
 
 test(
-  "[vault-power-loss] a loss of power hurts no point",
+  "[vault-power-loss] a loss of power corrupts no point",
   async () => {
     for (let seed = 1; seed <= powerCuts; seed++) {
       // A new one each time: other tests that make mount namespaces may hold the old one for a while.
