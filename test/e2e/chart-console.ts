@@ -1,4 +1,4 @@
-/** The chart's console on the lab, behind a NodePort, with a certificate of the lab's authority. */
+/** The chart's console on the lab, behind a NodePort, with a certificate from the lab's CA. */
 import { readFileSync } from "node:fs";
 import { type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { type Certificate } from "../lab/kubernetes/certificates.ts";
@@ -7,7 +7,7 @@ import { chartValues, type Platform, type PlatformOptions, systemNamespace } fro
 const nodePort = 30_443;
 
 export type ConsoleWish = Pick<PlatformOptions, "store" | "say"> & {
-  /** The node at which browsers come in. It has to stay on, as a load balancer would. */
+  /** The node that browsers connect to. It must stay up, as a load balancer would. */
   readonly entrance: string;
   /** More of the chart's values below `console`. */
   readonly values?: object;

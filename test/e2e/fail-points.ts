@@ -1,4 +1,4 @@
-/** The points at which a migrator stands still for a test, so that a fault can strike exactly there. */
+/** Fail points that halt a migrator, so that a test can inject a fault at an exact step. */
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
 import { readObjects } from "../../src/lib/json-merge.ts";

@@ -1,7 +1,7 @@
 /**
- * What a client sees of faults on a cluster: nothing. One guest under protection, one client that never reconnects, and every
- * fault of the list done to it, one after the other; after each the guest must be protected again. What is rare or takes long is
- * in long/.
+ * Fault injection on a cluster, with one protected guest and one client that never reconnects. The faults are injected
+ * in turn. The client must see none, and the guest must be protected again after each. Rare and slow cases are in
+ * long/.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -23,8 +23,8 @@ import {
 const guest = "counter";
 const address = "10.77.0.60";
 /**
- * A processor of a shared machine is away for more than half a second at times, and whoever ran on it is rightly taken for lost. How
- * soon a loss is noticed is not asked here.
+ * A CPU of a shared host can stall for over half a second, and a node on it is then correctly declared lost. Detection
+ * time is not tested here.
  */
 const detectionTimeoutMs = 1_500;
 
@@ -57,7 +57,7 @@ describeOnCluster(import.meta.filename)("on a cluster", () => {
   }, faultMsMax);
 
   test(
-    "a ProtectedVM that is applied becomes a guest on two nodes, which answers",
+    "applying a ProtectedVM creates a responsive guest on two nodes",
     async () => {
       const placement = { nodes: ["node-a", "node-b"] };
       witness = await ClusterWitness.start(platform, {
@@ -81,7 +81,7 @@ describeOnCluster(import.meta.filename)("on a cluster", () => {
   );
 
   test(
-    "the nodes that lost their power are on record, and in service again",
+    "the nodes that lost power have fault records and are back in service",
     async () => {
       const hosts = ({ status }: ProtectedVm): readonly FaultRecord[] =>
         status?.faults?.filter(({ code }) => code === "HostSilent") ?? [];

@@ -11,21 +11,21 @@ export type ManifestWish = {
   /** In the guests' network. */
   readonly address: string;
   readonly placement: object;
-  /** How long KubeVirt gives the guest to shut down before it ends QEMU. */
+  /** The time that KubeVirt gives the guest to shut down before it kills QEMU. */
   readonly graceSeconds?: number;
   /** `pod`: a containerDisk in place of a volume, with cloud-init and an emptyDisk beside it. */
   readonly disks?: "volume" | "pod";
-  /** Of the volume's claim. */
+  /** The volume mode of the PVC. */
   readonly volumeMode?: "Filesystem" | "Block";
   readonly detectionTimeoutMs?: number;
   readonly mode?: "FaultTolerant" | "HighAvailability";
-  /** The serial line tells when the kernel starts; left out it is silent until the guest's services are there. */
+  /** Prints kernel boot messages on the serial console. By default it is silent until the guest's services are up. */
   readonly isVerbose?: boolean;
   readonly group?: string;
   readonly order?: number;
-  /** One more argument for the kernel, by which the small guest gets a role; its init.sh lists them. */
+  /** An extra kernel argument that selects the small guest's role. Its init.sh lists the roles. */
   readonly role?: string;
-  /** Default: what a guest of its kind has. */
+  /** The default depends on the kind of guest. */
   readonly memoryMiB?: number;
   /** UEFI needs 256 MiB of memory. */
   readonly firmware?: "BIOS" | "UEFI";
@@ -35,7 +35,7 @@ export type ManifestWish = {
   readonly monitoring?: object;
 };
 
-/** As most KubeVirt guests in examples are. */
+/** The volumes used in most KubeVirt examples. */
 const podVolumes = [
   { name: "disk", containerDisk: { image: containerDiskImage } },
   { name: "scratch", emptyDisk: { capacity: "64Mi" } },
@@ -52,7 +52,7 @@ function buildProtectedVm(
   source: object,
   marks: { readonly annotations?: Readonly<Record<string, string>> } = {},
 ): KubeObject {
-  // They are hurt on purpose, and often.
+  // Tests inject many faults on purpose.
   const failover = {
     isolateAfterFaults: 16,
     ...(detectionTimeoutMs === undefined ? {} : { detectionTimeoutMs }),
@@ -71,7 +71,7 @@ export type ProtectionWish = Pick<
   "name" | "placement" | "mode" | "detectionTimeoutMs" | "group" | "order"
 >;
 
-/** Of a VirtualMachine that is there, which may be restarted for it. */
+/** Builds a ProtectedVM that adopts an existing VirtualMachine and allows a restart. */
 export function buildProtection(wish: ProtectionWish): KubeObject {
   const { name } = wish;
   return buildProtectedVm(
@@ -81,7 +81,7 @@ export function buildProtection(wish: ProtectionWish): KubeObject {
   );
 }
 
-/** Of a VirtualMachine that runs, and must not be restarted; `more` has further fields of the spec. */
+/** Builds a ProtectedVM that adopts a running VirtualMachine without a restart. `more` has extra spec fields. */
 export function buildLiveProtection(wish: ProtectionWish, more: object = {}): KubeObject {
   return buildProtectedVm(wish, { virtualMachineRef: { name: wish.name }, ...more });
 }

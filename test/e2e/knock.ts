@@ -1,7 +1,7 @@
 /**
- * Runs in a pod, given whole on node's command line: knocks at every `NAME=HOST:PORT` of its arguments, with each way in which
- * somebody without rights could: plain HTTP, TLS without a certificate, TLS with one he made himself; and, where CERT and KEY are in
- * the environment, with that one. Prints a line `NAME WAY: N bytes` for each, of what came back over an open connection.
+ * Port access check, run in a pod with its source on node's command line. Connects to each `NAME=HOST:PORT` argument as
+ * an unauthorized client: with plain HTTP, TLS without a certificate, TLS with a self-signed one, and with CERT and KEY
+ * from the environment if set. Prints `NAME METHOD: N bytes` with the size of each response.
  */
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";

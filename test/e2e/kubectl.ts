@@ -1,4 +1,4 @@
-/** kubectl as a user of the cluster has it. */
+/** Helpers that run kubectl as a cluster user. */
 import { type ChildProcessByStdio, spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
@@ -8,7 +8,7 @@ import { collectOutput } from "../lab/command-output.ts";
 import { requirePrograms } from "../lab/kubernetes/programs.ts";
 import { type Platform, tenantNamespace } from "./platform.ts";
 
-/** What it printed, or a failure with what it said. */
+/** Returns the command's output, or rejects with its error output. */
 export function kubectl({ lab }: Platform, ...command: readonly string[]): Promise<string> {
   const program = present(requirePrograms(["kubectl"]).get("kubectl"), "kubectl");
   const args = ["--kubeconfig", lab.kubeconfigPath, ...command];
@@ -27,12 +27,12 @@ export function spawnTwinrun(
   return spawn(plugin, args, { env, stdio: ["ignore", "pipe", "pipe"] });
 }
 
-/** What it printed, or a failure with what it said. */
+/** Returns the command's output, or rejects with its error output. */
 export function twinrun(platform: Platform, ...args: readonly string[]): Promise<string> {
   return collectOutput(spawnTwinrun(platform, args), ["kubectl", "twinrun", ...args], "here");
 }
 
-/** A person makes a node the owner of the guest, whatever its disks lack; the exit status, which is 3 for a refusal. */
+/** Forces a node to own the guest, even with stale disks. Returns the exit status, which is 3 for a refusal. */
 export async function forceOwner(
   platform: Platform,
   guest: string,

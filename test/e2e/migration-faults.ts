@@ -1,4 +1,4 @@
-/** What can be done to a live migration that stands at one of its fail points, and what is to be seen while the fault lasts. */
+/** Faults for a live migration that is halted at a fail point, with the behavior expected during each. */
 import { expect } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type StayReason } from "../../src/lib/stay-reasons.ts";
@@ -17,18 +17,18 @@ export type MigrationScene = {
   readonly machine: OrdinaryMachine;
   readonly witness: ClusterWitness;
   readonly watch: MigrationWatch;
-  /** Lets the halted migrator go on. */
+  /** Resumes the halted migrator. */
   readonly release: () => void;
 };
 
 export type MigrationFault = {
   readonly what: string;
   readonly at: HaltPoint;
-  /** Releases the halt, and has mended everything when it resolves. */
+  /** Releases the halt, and resolves when the fault has been repaired. */
   readonly strike: (scene: MigrationScene) => Promise<void>;
 };
 
-/** Longer than any side waits before it takes the other for lost. */
+/** Longer than the detection timeout of either side. */
 const SILENCE_MS = PATIENT_DETECTION_MS + 2_000;
 
 export const listAgents = ({ lab }: Platform, node: string): NodeProcess[] =>
@@ -37,7 +37,7 @@ export const listAgents = ({ lab }: Platform, node: string): NodeProcess[] =>
 export const listQuorumReplicas = ({ lab }: Platform): NodeProcess[] =>
   lab.nodeNames.flatMap((node) => NodeProcess.list(lab, node, /src\/main\/quorum[.]ts$/));
 
-/** Kills the agent of a node. The kubelet rests meanwhile, so that what `look` sees cannot be the work of the next agent. */
+/** Kills a node's agent. The kubelet is stopped meanwhile, so that `look` cannot observe the work of a restarted agent. */
 async function withoutAgent(
   { platform, release }: MigrationScene,
   node: string,
@@ -56,7 +56,7 @@ async function withoutAgent(
   }
 }
 
-/** All replicas are frozen, so requests get no answer, and may be carried out late. */
+/** All replicas are frozen, so requests get no response, and may be carried out late. */
 export async function withoutQuorum(platform: Platform, look: () => Promise<void>): Promise<void> {
   const replicas = listQuorumReplicas(platform);
   assert(replicas.length > 0, "the quorum has replicas");
@@ -82,7 +82,7 @@ export async function withoutPower(
   }
 }
 
-/** The guest answers nobody, for longer than the target would need to take over. */
+/** The guest is unresponsive for longer than the target would need to take over. */
 export async function expectSilence({ witness }: MigrationScene): Promise<void> {
   await witness.hearNothing(1_000);
   const before = witness.repliesCount;
@@ -150,7 +150,7 @@ function decideForSource(scene: MigrationScene): Promise<void> {
   });
 }
 
-/** After these the guest goes on in its ordinary instance; `reason` is what the source reports, where only one is right. */
+/** Faults after which the guest continues in its ordinary VMI. `reason` is the source's report, if only one is valid. */
 export const faultsThatKeep: readonly (MigrationFault & { readonly reason?: StayReason })[] = [
   {
     what: "[live-target-qemu-disks] the target's QEMU dies while disks are copied",
@@ -214,7 +214,7 @@ export const faultsThatKeep: readonly (MigrationFault & { readonly reason?: Stay
     reason: "Interrupted",
   },
   {
-    what: "[live-target-power] the target's node loses power after the hand-over, and a person decides",
+    what: "[live-target-power] the target's node loses power after the hand-over, and a user decides",
     at: "granted",
     strike: decideForSource,
   },
@@ -233,7 +233,7 @@ export const faultsThatMove: readonly MigrationFault[] = [
   },
   {
     // Either side may win when the quorum is back. If the source does, the next attempt moves the guest.
-    what: "[live-quorum-switch] the quorum is away in the switch",
+    what: "[live-quorum-switch] the quorum is down during the switch",
     at: "declared",
     strike: (scene) =>
       withoutQuorum(scene.platform, async () => {

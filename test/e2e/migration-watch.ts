@@ -1,4 +1,4 @@
-/** Everything that the agents report of one machine's live protection, in its order; it is also told to people. */
+/** Records and logs the agents' reports on one VM's live protection, in order. */
 import { type GuestPair } from "../../src/api/guest-pair.ts";
 import { type SideLiveProtection } from "../../src/api/live-protection.ts";
 import { kindOf, type KubeObject } from "../../src/platform/kube/kube-object.ts";
@@ -9,7 +9,7 @@ import { type Platform } from "./platform.ts";
 import { waitUntil } from "./wait-until.ts";
 
 export class MigrationWatch {
-  /** Those of the source. */
+  /** The source's reports. */
   readonly reports: SideLiveProtection[] = [];
   /** When it was first reported that the guest runs at the target, by the clients' clock. */
   movedAtMs: number | undefined;
@@ -33,7 +33,7 @@ export class MigrationWatch {
     return this.#pairs.list().find(({ spec }) => spec.guest.startsWith(`${this.#machine.name}-`));
   }
 
-  /** The first report of the source that is as wanted, also one that has been replaced since. */
+  /** Waits for the source's first matching report, even if it has since been replaced. */
   waitForReport(what: string, holds: (report: SideLiveProtection) => boolean): Promise<SideLiveProtection> {
     return waitUntil(`the source reports ${what}`, () => this.reports.find(holds));
   }

@@ -1,6 +1,6 @@
 /**
- * A web shop and its database, two small guests with probes, and a customer outside: what the demo's chapter and the long story of
- * monitoring have in common. Each order of the shop is a synced write of the database.
+ * Fixture shared by the monitoring demo and the long monitoring test: a web shop and its database, as two small guests
+ * with probes, and an external customer. Each order is a synced write to the database.
  */
 import { type Slowdown } from "../../src/api/monitoring-status.ts";
 import { type ProtectedVm } from "../../src/api/protected-vm.ts";
@@ -15,11 +15,11 @@ export const shop = "shop";
 export const database = "database";
 const addresses = { shop: "10.77.0.61", database: "10.77.0.62" };
 
-/** Far above what an emulated guest takes on a busy machine, and below what a crowded disk takes. */
+/** Far above an emulated guest's latency on a busy host, and below that with a saturated disk. */
 export const OBJECTIVE_MS = 700;
 const objective = { latencyMs: OBJECTIVE_MS, percent: 80 };
 const network = { attachment: podAttachment };
-/** A machine that stands still for a second must not move a guest, because a move begins the measuring anew. */
+/** A host that stalls for a second must not cause a takeover, which would restart the measurement. */
 const detectionTimeoutMs = 10_000;
 const WAIT_MS_MAX = 300_000;
 const ORDERS_COUNT = 15;
@@ -38,7 +38,7 @@ export const buildDatabase = (latencyMs = OBJECTIVE_MS): KubeObject =>
     },
   });
 
-/** It keeps off the node that runs the database, whose newest volume so stays the database's. */
+/** Avoids the database's node, so that the newest volume there remains the database's. */
 export const buildShop = (databaseNode: string): KubeObject =>
   buildProtectedGuest({
     name: shop,
@@ -63,14 +63,13 @@ export function lastingSlowdownOf({ status }: ProtectedVm): Slowdown | undefined
   return slowdown?.until === undefined ? slowdown : undefined;
 }
 
-/** Protected, in time, and with a healthy window against which a slowdown can be measured. */
+/** Protected, within its SLO, and with a healthy window against which a slowdown can be measured. */
 const isWell = (vm: ProtectedVm): boolean =>
   isReady(vm) &&
   objectiveOf(vm) === "Met" &&
   lastingSlowdownOf(vm) === undefined &&
   vm.status?.monitoring?.probes[0]?.healthyMs !== undefined;
 
-/** Where the database runs. */
 export type DatabasePlace = { readonly node: string; readonly volume: string };
 /** The slowdowns of both guests. */
 export type Findings = { readonly database: Slowdown; readonly shop: Slowdown };
@@ -90,7 +89,7 @@ export class MonitoredShop {
     this.#client = client;
   }
 
-  /** Waits until the database is protected. The volume is read from its instance, and not from what monitoring says. */
+  /** Waits until the database is protected. The volume is read from its VMI, independently of monitoring. */
   async findDatabase(): Promise<DatabasePlace> {
     const { status } = await this.#cluster.waitUntilReady(database, WAIT_MS_MAX);
     const { node, vmi } = present(status?.primary, "the database has a primary");
@@ -108,7 +107,7 @@ export class MonitoredShop {
     await this.#waitForBoth((vm) => objectiveOf(vm) === "Met");
   }
 
-  /** Resolves when both guests miss their objectives, whatever cause they name. */
+  /** Resolves when both guests miss their SLOs, whatever cause they name. */
   async waitUntilSlow(): Promise<Findings> {
     const [ofDatabase, ofShop] = await this.#waitForBoth(
       (vm) => objectiveOf(vm) === "Slow" && lastingSlowdownOf(vm) !== undefined,
@@ -133,19 +132,19 @@ export class MonitoredShop {
   }
 }
 
-/** What has to be said while the database's disk is slow. */
+/** Checks the diagnosis while the database's disk is slow. */
 export function checkFindings(found: Findings, { node, volume }: DatabasePlace): readonly Check[] {
   const subject = `volume ${volume} on ${node}`;
   const namesVolume = ({ says }: Slowdown): boolean => says.includes(volume) && says.includes(node);
   const command = found.database.remedy?.command;
   return [
     {
-      what: `the database's slowdown is put down to ${subject} alone`,
+      what: `the database's slowdown is attributed to ${subject} alone`,
       isMet: found.database.causes.join() === "Disk" && namesVolume(found.database),
       seen: found.database.says,
     },
     {
-      what: "the shop's slowdown is put down to the database, and to that volume",
+      what: "the shop's slowdown is attributed to the database, and to that volume",
       isMet:
         found.shop.causes.join() === "Dependency" &&
         namesVolume(found.shop) &&
@@ -163,9 +162,9 @@ export function checkFindings(found: Findings, { node, volume }: DatabasePlace):
 export function checkOrders({ beforeMs, duringMs, afterMs }: OrderTimes): readonly Check[] {
   const seen = `an order took ${beforeMs} ms before, ${duringMs} ms with the slow disk, ${afterMs} ms after the remedy`;
   return [
-    { what: "the customer feels the slow disk", isMet: duringMs > Math.max(OBJECTIVE_MS, 2 * beforeMs), seen },
+    { what: "the slow disk delays the customer", isMet: duringMs > Math.max(OBJECTIVE_MS, 2 * beforeMs), seen },
     {
-      what: "the remedy takes two thirds of the extra time away, and an order meets the objective again",
+      what: "the remedy removes two thirds of the extra latency, and an order meets the SLO again",
       isMet: afterMs < Math.min(OBJECTIVE_MS, beforeMs + (duringMs - beforeMs) / 3),
       seen,
     },

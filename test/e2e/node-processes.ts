@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { present } from "../../src/lib/assert.ts";
 import { type KubernetesLab } from "../lab/kubernetes/lab.ts";
 
-/** The node's root directory, for who is on this machine. */
+/** The node's root directory, as seen from the host. */
 export const rootOfNode = (lab: KubernetesLab, node: string): string =>
   `/proc/${present(lab.node(node).initPid, `${node} has power`)}/root`;
 
@@ -11,7 +11,7 @@ export class NodeProcess {
   readonly #lab: KubernetesLab;
   readonly #node: string;
   readonly #pid: string;
-  /** It leads nowhere once the node has lost its power, also after the node's next boot. */
+  /** This path is invalid once the node has lost power, even after its next boot. */
   readonly #directory: string;
 
   private constructor(lab: KubernetesLab, node: string, pid: string) {
@@ -21,7 +21,7 @@ export class NodeProcess {
     this.#directory = `${rootOfNode(lab, node)}/proc/${pid}`;
   }
 
-  /** Those with an argument that matches; none on a node without power. */
+  /** Lists the processes with a matching argument, or none if the node is powered off. */
   static list(lab: KubernetesLab, node: string, argument: RegExp): NodeProcess[] {
     const entries = lab.isPoweredOn(node) ? readdirSync(`${rootOfNode(lab, node)}/proc`) : [];
     const all = entries.filter((entry) => /^\d+$/.test(entry)).map((pid) => new NodeProcess(lab, node, pid));

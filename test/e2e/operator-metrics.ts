@@ -23,7 +23,7 @@ export async function findLeader({ cluster }: Platform): Promise<Pod> {
   );
 }
 
-/** Prometheus text. Throws while no leader answers. */
+/** Prometheus text. Throws while no leader responds. */
 export async function scrapeLeader(platform: Platform): Promise<string> {
   const { spec, status } = await findLeader(platform);
   const ref = { kind: kindOf("v1", "Secret"), namespace: systemNamespace, name: "twinrun-metrics-tls" };

@@ -1,4 +1,4 @@
-/** A VirtualMachine with a small guest that runs without Twinrun, and what its owner can see and do. */
+/** An unprotected VirtualMachine with a small guest, and its owner's operations on it. */
 import { type ProtectedVm } from "../../src/api/protected-vm.ts";
 import { kindOf, type KubeObject, type ObjectRef } from "../../src/platform/kube/kube-object.ts";
 import { present } from "../../src/lib/assert.ts";
@@ -23,7 +23,7 @@ const kinds = {
   vmi: kindOf("kubevirt.io/v1", "VirtualMachineInstance"),
   pod: kindOf("v1", "Pod"),
 };
-/** On a machine with other things to do, no silence may be taken for a fault. */
+/** Long enough that a stall of a busy host is not detected as a fault. */
 export const PATIENT_DETECTION_MS = 5_000;
 const patienceMs = 300_000;
 
@@ -69,7 +69,7 @@ export class OrdinaryMachine {
     return NodeProcess.list(this.#platform.lab, node, new RegExp(`^guest=[^,]*_${this.name}[-,]`))[0];
   }
 
-  /** Tells the guest to do something to itself (serve-acts.sh); its answer. */
+  /** Runs a command of serve-acts.sh in the guest and returns its response. */
   ask(line: string): Promise<string> {
     return askGuest(this.#platform.lab, this, line, patienceMs);
   }
@@ -138,7 +138,7 @@ export class OrdinaryMachine {
     await waitUntil(`the ${ref.kind.kind} ${this.name} is gone`, async () => (await cluster.read(ref)) === undefined);
   }
 
-  /** What a migration has left in the QEMU of the machine's instance: jobs, block nodes, and capabilities that are switched on. */
+  /** Lists a migration's leftovers in the VMI's QEMU: jobs, block nodes and enabled capabilities. */
   async listLeftovers(): Promise<string[]> {
     const commands = ["query-block-jobs", "query-named-block-nodes", "query-migrate-capabilities"];
     const line = commands.map((execute) => `qemu-monitor-command ${tenantNamespace}_${this.name} ${execute}`);
@@ -174,7 +174,7 @@ export async function findLauncherPod(
   return items.find(({ status }) => status?.phase === "Running");
 }
 
-/** Runs a program in the pod of an instance; what it printed, or a failure with what it said. */
+/** Runs a command in a VMI's pod. Returns its output, or rejects with its error output. */
 export async function runInLauncher(
   platform: Platform,
   instance: InstanceName,
@@ -191,7 +191,7 @@ export function runVirsh(platform: Platform, instance: InstanceName, ...args: re
   return runInLauncher(platform, instance, ["virsh", "--quiet", "--connect", libvirtUriOf(), ...args]);
 }
 
-/** What the agent in the guest of an instance answers through libvirt when it is asked whether file systems are frozen. */
+/** Queries a VMI's guest agent, through libvirt, for the freeze status of its file systems. */
 export async function askGuestAgent(platform: Platform, instance: InstanceName): Promise<unknown> {
   const domain = `${instance.namespace}_${instance.name}`;
   const question = JSON.stringify({ execute: "guest-fsfreeze-status" });

@@ -1,8 +1,8 @@
 /**
- * Twinrun as its users have it: the chart installed by Helm on the lab's Kubernetes of three nodes, with the lab's KubeVirt, and
- * a client in the guests' network.
+ * End-to-end test platform: the chart installed by Helm on the lab's three-node cluster, with the lab's KubeVirt and a
+ * client in the guests' network.
  *
- * Nothing here is told to Twinrun otherwise than a user would: objects are applied, and what comes of them is read.
+ * Tests use only the user interface: they apply objects and read the results.
  */
 import { spawn } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -32,7 +32,7 @@ import type { SharedCluster, SharedOptions } from "./shared-cluster.ts";
 
 export type PlatformOptions = {
   readonly store: "etcd" | "lease";
-  /** The guests that will be made; their kernels and disks are brought along. */
+  /** The kinds of guests whose kernels and disks are provided. */
   readonly kinds: readonly GuestKind[];
   /** Disk images by their names, which volumes can be filled from; see kubevirt/data-volumes.ts. */
   readonly webImages?: Readonly<Record<string, string>>;
@@ -58,7 +58,7 @@ export const podAttachment = "lan-pods";
 export const chart = join(import.meta.dirname, "../../charts/twinrun");
 const pollMs = 100;
 
-/** Of the chart on the lab. */
+/** The chart's values for the lab. */
 export function chartValues(store: PlatformOptions["store"]): {
   readonly quorum: { readonly store: string; readonly etcd: object };
 } {
@@ -138,7 +138,7 @@ export class Installation {
     await this.waitForPods(say);
   }
 
-  /** Runs Helm in the system namespace, with values where the command takes any; throws what it said when it failed. */
+  /** Runs Helm in the system namespace, with values where the command takes any; throws its error output on failure. */
   async helm(command: readonly string[], values?: object): Promise<string> {
     const program = present(requirePrograms(["helm"]).get("helm"), "helm");
     const directory = mkdtempSync(join(tmpdir(), "twinrun-helm-"));
@@ -167,7 +167,7 @@ export class Installation {
     return object === undefined ? undefined : parseProtectedVm(object, `ProtectedVM ${name}`);
   }
 
-  /** Waits until the object is as wanted; the failure shows how it was last. */
+  /** Waits until the object meets the condition. The error shows its last status. */
   async waitForProtectedVm(
     name: string,
     holds: (vm: ProtectedVm) => boolean,
@@ -175,28 +175,30 @@ export class Installation {
   ): Promise<ProtectedVm> {
     const deadlineMs = Date.now() + timeoutMs;
     for (;;) {
-      // An API server that is away just now is asked again.
+      // Retry while the API server is unavailable.
       const vm = await this.readProtectedVm(name).catch(() => undefined);
       const guest = vm?.status?.guest ?? "";
       if (vm !== undefined && holds(vm) && (!isReady(vm) || (await this.#isProtected(guest).catch(() => false)))) {
         return vm;
       }
       if (Date.now() > deadlineMs) {
-        throw new Error(`ProtectedVM ${name} is not as wanted after ${timeoutMs} ms: ${JSON.stringify(vm?.status)}`);
+        throw new Error(
+          `ProtectedVM ${name} has not reached the expected state after ${timeoutMs} ms: ${JSON.stringify(vm?.status)}`,
+        );
       }
       await sleep(pollMs);
     }
   }
 
   /**
-   * Ready, and the primary's agent says so too: a ProtectedVM's status is as old as the last word of the leading operator, which
-   * may have gone with a node, and the next one takes its time.
+   * Waits until the VM is Ready and the primary's agent confirms it. The status alone can be stale, because the leading
+   * operator may have died with a node, and a new leader takes time.
    */
   waitUntilReady(name: string, timeoutMs?: number): Promise<ProtectedVm> {
     return this.waitForProtectedVm(name, isReady, timeoutMs);
   }
 
-  /** Whether the agent of the node that runs the guest reports that it is protected. */
+  /** Checks that the primary's agent reports the guest as protected. */
   async #isProtected(guest: string): Promise<boolean> {
     const ref = { kind: kindOf("twinrun.dev/v1alpha1", "GuestPair"), namespace: systemNamespace, name: guest };
     const object = await this.cluster.read(ref);
@@ -223,7 +225,7 @@ export class Installation {
   }
 }
 
-/** The lab's, made by {@link startPlatform} or {@link sharePlatform}. */
+/** The installation on the lab, created by {@link startPlatform} or {@link sharePlatform}. */
 export class Platform extends Installation {
   readonly lab: KubernetesLab;
   readonly #release: () => Promise<void>;
@@ -249,7 +251,7 @@ export class Platform extends Installation {
     } as KubeObject);
   }
 
-  /** Used while the platform is being made; again for an upgrade. */
+  /** Called when the platform starts, and again for an upgrade. */
   async install({ store, installChart, say, releases: [first] = [] }: PlatformOptions): Promise<void> {
     await this.apply({ apiVersion: "v1", kind: "Namespace", metadata: { name: tenantNamespace } });
     // Earlier releases name the tenant's network from another namespace.

@@ -2,7 +2,7 @@ import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { type Platform } from "./platform.ts";
 
-/** Copies the logs of all pods that are still there to build/logs/NAME, because they go with the lab; returns that folder. */
+/** Copies the logs of all existing pods to build/logs/NAME before the lab deletes them. Returns that directory. */
 export function keepPodLogs({ lab }: Platform, name: string): string {
   const folder = join(import.meta.dirname, "../../build/logs", name);
   rmSync(folder, { recursive: true, force: true });

@@ -1,4 +1,4 @@
-/** The main promise on a cluster with the chart installed: the primary's node loses power, and a client loses no reply. */
+/** The main guarantee on a cluster with the chart installed: the primary's node loses power, and a client loses no reply. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { type Platform, sharePlatform } from "./platform.ts";
 import { expectCleanDeletion } from "./vm-deletion.ts";

@@ -1,4 +1,4 @@
-/** How long guests are unprotected, and how much of that their copies take, as the agents that run them report it. */
+/** Measures the time that guests are unprotected, and the part of it spent in resyncs, from the primaries' reports. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type GuestPair } from "../../src/api/guest-pair.ts";
 import { listLatest } from "../../src/cluster/core/objects/pair-brief.ts";
@@ -11,14 +11,14 @@ const lookMs = 100;
 const copying = ["syncing", "declaring"];
 const covered = ["protected", "handingOver"];
 
-/** Once that a guest was unprotected; `sinceMs` by the wall clock. */
+/** One interval without protection. `sinceMs` is wall-clock time. */
 export type Unprotected = { readonly guest: string; readonly sinceMs: number; unprotectedMs: number; copyMs: number };
 
 export class ProtectionWatch {
   readonly #platform: Platform;
   readonly #seen: Unprotected[] = [];
   readonly #open = new Map<string, Unprotected>();
-  /** What was said last of each guest, for people. */
+  /** The last logged state of each guest. */
   readonly #said = new Map<string, string>();
   readonly #stop = new AbortController();
   readonly #watching: Promise<void>;
@@ -54,7 +54,7 @@ export class ProtectionWatch {
     const primary = latest.find(({ role }) => role === "primary");
     const { state = "", node = "" } = primary ?? {};
     const { guest } = pair.spec;
-    this.#sayState(guest, primary === undefined ? "nobody says that it runs" : `${state} on ${node}`);
+    this.#sayState(guest, primary === undefined ? "no primary reported" : `${state} on ${node}`);
     if (covered.includes(state) || latest.some(({ role }) => role === "ended")) {
       this.#open.delete(guest);
       return;

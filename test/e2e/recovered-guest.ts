@@ -1,4 +1,4 @@
-/** The guest of the stories about disaster recovery, and what they do with it. */
+/** The guest and helpers shared by the disaster recovery tests. */
 import { expect } from "@jest/globals";
 import { type ProtectedVm } from "../../src/api/protected-vm.ts";
 import { type KubeObject } from "../../src/platform/kube/kube-object.ts";
@@ -10,7 +10,7 @@ import { diskOf } from "./side-files.ts";
 import { faultMsMax } from "./witness.ts";
 
 export const nodes = ["node-a", "node-b"];
-/** Nothing but what is done here is to move the guest, however busy the machine is. */
+/** Only injected faults may move the guest, however busy the host is. */
 export const wish = {
   name: "web",
   kind: "busybox",
@@ -41,7 +41,7 @@ export function encodeRecovery(name: string, recoverFrom: Json): KubeObject {
 export const listDisks = ({ status }: ProtectedVm): readonly string[] =>
   [status?.primary, status?.standby].map((side) => diskOf(status?.guest ?? "", side?.node ?? ""));
 
-/** Has the guest write to its disk for a client at that place. Resolves with the number of writes that it has confirmed. */
+/** Writes to the guest's disk from a client at `place`. Resolves with the number of acknowledged writes. */
 export async function writeFrom(place: ClientLab, connection: number): Promise<number> {
   const options = { host: wish.address, connectionsCount: 1, firstConnection: connection, requestsMax: 30 };
   const patience = { connectTimeoutMs: patienceMs, stallMs: patienceMs };

@@ -1,9 +1,9 @@
 /**
- * Releases of Twinrun beside the one in this checkout, for upgrade-scenario.ts.
+ * Builds other releases of Twinrun for upgrade-scenario.ts.
  *
- * Each is made from its own source tree: the tree's chart, and its images by the tree's own recipe (test/lab/kubernetes/images.ts).
- * All is kept in $TWINRUN_CACHE/releases/NAME: `tree`, and `cache`, which is what the recipe has for a cache. It shows what the real
- * one has, but for images of Twinrun, of which every recipe keeps only its own.
+ * Each is built from its own source tree, with that tree's chart and image build script
+ * (test/lab/kubernetes/images.ts). $TWINRUN_CACHE/releases/NAME holds `tree` and the script's `cache`. That cache links
+ * to the main one, except for Twinrun's images, because every build script retains only its own.
  */
 import { execFileSync, spawn } from "node:child_process";
 import {
@@ -56,13 +56,13 @@ export function buildSourceTree(commit: string, tree: string): void {
 /** Extracts the whole commit, or only `paths`, into the existing directory `tree`. */
 export function extractCommit(commit: string, tree: string, ...paths: string[]): void {
   const archive = `${tree}.tar`;
-  // A shallow clone lacks the commit; git says so.
+  // In a shallow clone git fails and reports the missing commit.
   execFileSync("git", ["archive", `--output=${archive}`, commit, ...paths], { cwd: checkout });
   execFileSync("tar", ["--extract", "--file", archive, "--directory", tree]);
   rmSync(archive);
 }
 
-/** What is in this checkout, but with engines that do not understand those of any other release. */
+/** Builds this checkout with a protocol version that is incompatible with every other release. */
 export function provideNextProtocol(say: Say): Promise<Release> {
   return provideRelease("next-protocol", say, (tree) => {
     // New files as well, which are not committed yet.
@@ -103,7 +103,7 @@ async function provideRelease(name: string, say: Say, fill: (tree: string) => vo
     // The etcd is that of this machine, whatever the release.
     const images = made.filter((path) => basename(path).startsWith("twinrun-"));
     assert(images.length > 0, `images of ${name} are among ${made.join(", ")}`);
-    say(`the release ${tag} is there`);
+    say(`the release ${tag} is ready`);
     return { tag, chart: join(tree, "charts/twinrun"), images };
   } finally {
     await unlock();
@@ -116,7 +116,7 @@ function replaceIn(path: string, before: string, after: string): void {
   writeFileSync(path, text.replace(before, after));
 }
 
-/** The packages of this checkout where the release has the same. */
+/** Reuses this checkout's packages if the release has the same lock file. */
 function provideModules(tree: string): void {
   const [own, its] = [checkout, tree].map((root) => readFileSync(join(root, "package-lock.json"), "utf8"));
   if (own === its) {
@@ -138,7 +138,7 @@ function showCache(cache: string): void {
       }
     }
   }
-  // Layers are named by what they are made of.
+  // Layers are named after their inputs.
   const layers = join(cachePath(), ownImages);
   for (const name of existsSync(layers) ? readdirSync(layers) : []) {
     if (name.endsWith(".tar") && !existsSync(join(cache, ownImages, name))) {

@@ -13,7 +13,7 @@ export type TwinrunPod = KubeObject & {
 };
 export const pods = kindOf("v1", "Pod");
 
-/** How many pods of each there are, and how many must be ready at any moment of a rollout. */
+/** The pod count of each component, and the minimum that must stay ready during a rollout. */
 export const components = {
   operator: { all: 2, readyMin: 2 },
   agent: { all: 3, readyMin: 2 },
@@ -28,7 +28,7 @@ const isReadyPod = ({ metadata, status }: TwinrunPod): boolean =>
   metadata.deletionTimestamp === undefined &&
   status?.conditions?.some(({ type, status: value }) => type === "Ready" && value === "True") === true;
 
-/** Looks until it is stopped; the smallest number of ready pods of each component that it saw. */
+/** Polls until stopped, then returns the minimum number of ready pods seen for each component. */
 export function watchReadiness(platform: Platform): {
   readonly stop: () => Promise<Readonly<Record<string, number>>>;
 } {
@@ -53,7 +53,7 @@ export function watchReadiness(platform: Platform): {
   };
 }
 
-/** Waits until every pod of Twinrun is one of the wanted version, and ready. */
+/** Waits until every pod of Twinrun has the desired version and is ready. */
 export async function waitForRollout(platform: Platform, isWanted: (pod: TwinrunPod) => boolean): Promise<void> {
   for (;;) {
     const { items } = await platform.cluster.list<TwinrunPod>(pods, { namespace: systemNamespace });

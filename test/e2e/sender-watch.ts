@@ -1,12 +1,12 @@
 /**
- * Whether a guest was ever in two places, by the kernel's count of the packets that left each QEMU's tap. Once the target has sent
- * one, the source must never send another. A client alone could miss that, because TCP drops what comes twice.
+ * Split-brain detector, based on the kernel's packet counters of each QEMU's tap. Once the target has sent a packet,
+ * the source must never send another. A client alone could miss that, because TCP drops duplicates.
  */
 import { type NodeProcess } from "./node-processes.ts";
 import { type OrdinaryMachine } from "./ordinary-machine.ts";
 
 const lookMs = 200;
-/** In the switch the target's migrator writes one packet to the tap, which tells switches of the card. It is not the guest's. */
+/** During the switch the target's migrator writes one packet to the tap, to announce the NIC. It is not the guest's. */
 const announcementsCount = 1;
 
 /** Undefined when the QEMU has ended. What a guest sends is what its tap receives. */
@@ -17,7 +17,7 @@ function countSent(qemu: NodeProcess | undefined): number | undefined {
 
 export type Senders = {
   readonly hasTargetSent: boolean;
-  /** How many packets the source has sent after the target's first. */
+  /** The number of packets that the source has sent after the target's first. */
   readonly lateCount: number;
 };
 
@@ -25,7 +25,7 @@ export class SenderWatch {
   readonly #machine: OrdinaryMachine;
   readonly #timer: NodeJS.Timeout;
   #target: NodeProcess | undefined;
-  /** The source's count when the target was first heard. */
+  /** The source's count when the target's first packet was seen. */
   #lastAllowed: number | undefined;
   #lateCount = 0;
 

@@ -1,4 +1,4 @@
-/** What a side of a guest has in its pod, seen from this machine: the lab's nodes are of it. */
+/** Access to the files in a side's pod from the host, on which the lab's nodes run. */
 import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { qemuEnvironment } from "../../src/api/vmi-contract.ts";
@@ -26,7 +26,7 @@ export function qemuOf(guest: string, node: string): number {
 /** The root of its pod. */
 export const rootOf = (guest: string, node: string): string => `/proc/${qemuOf(guest, node)}/root`;
 
-/** What the guest has on a volume. */
+/** The path of the guest's disk on a volume. */
 export const diskOf = (guest: string, node: string, volume = "disk"): string =>
   `${rootOf(guest, node)}${diskPathOf(volume)}`;
 
@@ -34,18 +34,18 @@ const serialName = "virt-serial0-log";
 const readyLine = "twinrun: guest ready";
 const lookMs = 10;
 
-/** What a guest that talks from its kernel's start on (`isVerbose`) says on the serial line of one of its sides. */
+/** The serial console output of one side. Kernel messages need a guest with `isVerbose`. */
 export class SerialLine {
   readonly #path: string;
   readonly #saidBytes: number;
 
-  /** Of what it says from now on. */
+  /** Skips the output so far. */
   constructor(guest: string, node: string) {
     const root = `${rootOf(guest, node)}${podPaths.private}`;
     const path = readdirSync(root)
       .map((name) => `${root}/${name}/${serialName}`)
       .find((each) => existsSync(each));
-    this.#path = present(path, `a serial line of ${guest} on ${node}`);
+    this.#path = present(path, `a serial log of ${guest} on ${node}`);
     this.#saidBytes = statSync(this.#path).size;
   }
 
@@ -53,12 +53,12 @@ export class SerialLine {
     return readFileSync(this.#path, "latin1").slice(this.#saidBytes);
   }
 
-  /** Resolves when the guest's kernel says its first words. */
+  /** Resolves when the guest's kernel prints its first line. */
   waitForKernel(timeoutMs: number): Promise<void> {
     return this.#waitFor("Linux version", timeoutMs);
   }
 
-  /** Resolves when the guest has come to its services. */
+  /** Resolves when the guest's services are up. */
   waitForServices(timeoutMs: number): Promise<void> {
     return this.#waitFor(readyLine, timeoutMs);
   }
@@ -66,7 +66,7 @@ export class SerialLine {
   async #waitFor(words: string, timeoutMs: number): Promise<void> {
     const deadlineMs = Date.now() + timeoutMs;
     while (!this.read().includes(words)) {
-      assert(Date.now() < deadlineMs, `the guest says "${words}" within ${timeoutMs} ms; it said: ${this.read()}`);
+      assert(Date.now() < deadlineMs, `the guest prints "${words}" within ${timeoutMs} ms; its output: ${this.read()}`);
       await sleep(lookMs);
     }
   }

@@ -1,4 +1,4 @@
-/** What is done to a cluster by those who test it, and the list of faults that every store of the quorum has to survive. */
+/** Fault injection on a cluster, and the faults that must be survived with every quorum store. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { requestAnnotations } from "../../src/api/requests.ts";
 import { assert, present } from "../../src/lib/assert.ts";
@@ -12,7 +12,7 @@ export const vmis = kindOf("kubevirt.io/v1", "VirtualMachineInstance");
 
 export const component = (name: string): string => `app.kubernetes.io/component=${name}`;
 
-/** At once, as when they crash. */
+/** Deletes pods without a grace period, as in a crash. */
 export async function deletePods({ cluster }: Platform, labelSelector: string, node?: string): Promise<void> {
   const fieldSelector = node === undefined ? undefined : `spec.nodeName=${node}`;
   const { items } = await cluster.list(pods, { namespace: systemNamespace, labelSelector, fieldSelector });
@@ -28,8 +28,8 @@ type Agents = KubeObject & {
 };
 
 /**
- * Gives every agent a new pod, as an upgrade does, and waits for the last. For each of them: whether all was well when it went, by
- * the last look at which it was still there, or the next.
+ * Replaces every agent pod, as an upgrade does, and waits for the last. Returns for each whether `isWell` held in the
+ * poll just before or just after its deletion.
  */
 export async function rollAgents(platform: Platform, isWell: () => Promise<boolean>): Promise<readonly boolean[]> {
   const { cluster } = platform;
@@ -74,7 +74,7 @@ export async function cyclePower({ lab }: Platform, node: string): Promise<void>
   await lab.powerOn(node);
 }
 
-/** The one that has no side of the guest. */
+/** The node that has no side of the guest. */
 const findThird = ({ platform, primary, standby }: Scene): string =>
   present(
     platform.lab.nodeNames.find((name) => name !== primary && name !== standby),
@@ -97,7 +97,7 @@ async function cutReplication({ platform: { lab }, primary, standby }: Scene): P
   }
 }
 
-/** By a person, who waits for its end and then lets the node work again. */
+/** Drains the primary's node as a user would, and then uncordons it. */
 async function drain({ platform, primary }: Scene): Promise<void> {
   const options = ["--ignore-daemonsets", "--delete-emptydir-data", "--timeout=120s"];
   await kubectl(platform, "drain", primary, ...options);
@@ -109,7 +109,7 @@ async function drain({ platform, primary }: Scene): Promise<void> {
   await kubectl(platform, "uncordon", primary);
 }
 
-/** No guest is lost by it: it is refused, in words that say what to do first. */
+/** The deletion must be refused, with a message that names the step to take first. */
 async function tryDeleteDefinitions({ platform }: Scene): Promise<void> {
   for (const name of ["protectedvms.twinrun.dev", "guestpairs.twinrun.dev"]) {
     const said = await kubectl(platform, "delete", "crd", name, "--wait=false").catch(String);
@@ -132,7 +132,7 @@ export const coreFaults: readonly ClusterFault[] = [
     strike: (scene) => cyclePower(scene.platform, scene.standby),
   },
   {
-    what: "the third node loses power, with what of the quorum and the operator is on it",
+    what: "the third node loses power, with its quorum and operator pods",
     ends: "there",
     strike: (scene) => cyclePower(scene.platform, findThird(scene)),
   },
@@ -183,7 +183,7 @@ export const coreFaults: readonly ClusterFault[] = [
     strike: (scene) => deleteVmi(scene, "primary"),
   },
   {
-    what: "somebody tries to delete the definitions of Twinrun's resources",
+    what: "a user tries to delete Twinrun's CRDs",
     ends: "there",
     strike: tryDeleteDefinitions,
   },

@@ -27,7 +27,7 @@ import { vmis } from "./strikes.ts";
 import { waitUntil } from "./wait-until.ts";
 import { ClusterWitness, faultMsMax, say, setUpMsMax } from "./witness.ts";
 
-/** How fast a fault is noticed is not looked at here; on a machine with other things to do there must be none. */
+/** Detection time is not tested here, and a busy host must not cause a false fault. */
 const common = { kind: "busybox", detectionTimeoutMs: 5_000 } as const;
 const working = [
   { name: "web", ...common, address: "10.77.0.61", placement: { nodes: ["node-a", "node-b"] } },
@@ -54,10 +54,10 @@ function buildWithSecret(vm: ManifestWish): KubeObject {
 const readReason = ({ status }: ProtectedVm): string =>
   status?.conditions?.find(({ type }) => type === "Ready")?.reason ?? "";
 
-/** For people: a silence is told as it ends, between the changes of state that it came with. */
+/** Silences this long are logged when they end, next to the related state changes. */
 const toldSilenceMs = 1_500;
 
-/** Returns how to end it, which tells the longest time in ms that the guest answered nobody. */
+/** Returns a stop function, which returns the longest time in ms that the guest was unresponsive. */
 function watchSilence(witness: ClusterWitness, guest: string): () => number {
   let [repliesCount, sinceMs, longestMs] = [witness.repliesCount, performance.now(), 0];
   const look = setInterval(() => {
@@ -65,7 +65,7 @@ function watchSilence(witness: ClusterWitness, guest: string): () => number {
     longestMs = Math.max(longestMs, nowMs - sinceMs);
     if (witness.repliesCount !== repliesCount) {
       if (nowMs - sinceMs >= toldSilenceMs) {
-        say(`${guest} answers again after ${Math.round(nowMs - sinceMs)} ms`);
+        say(`${guest} responds again after ${Math.round(nowMs - sinceMs)} ms`);
       }
       [repliesCount, sinceMs] = [witness.repliesCount, nowMs];
     }
@@ -110,7 +110,7 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     await platform.stop();
   }, faultMsMax);
 
-  /** Works for a while, and is shut down from inside. */
+  /** Writes for a while, then shuts the guest down from inside. */
   async function putToRest(): Promise<void> {
     const client = await ClusterWitness.watch(platform, resting);
     const { acknowledged, faults } = await client.stop();
@@ -121,7 +121,7 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     say(`${resting.name} is shut down`);
   }
 
-  /** It has stayed down, and has all that it wrote. */
+  /** Checks that the VM stayed stopped, starts it, and verifies its writes. */
   async function wake(): Promise<void> {
     const before = present(await platform.readProtectedVm(resting.name), "a ProtectedVM");
     expect(readReason(before)).toBe("NotRunning");
@@ -158,7 +158,9 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     readReason(vm) === "Protected" &&
     [vm.status?.primary, vm.status?.standby].every((side) => side?.vmi.namespace === tenantNamespace);
 
-  /** Resolves when all is of the other release and every guest protected. `agentsCount`: so many may have to be replaced for it. */
+  /**
+   * Resolves when the rollout is complete and every guest is protected. Protection may need `agentsCount` agents replaced.
+   */
   async function change(
     what: string,
     command: () => Promise<unknown>,
@@ -185,7 +187,7 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
       await witness.hear();
     }
     const silentMs = silences.map((end) => Math.round(end()));
-    say(`${what}: ${working.map(({ name }) => name).join(" and ")} answered nobody for ${silentMs.join(" and ")} ms`);
+    say(`${what}: ${working.map(({ name }) => name).join(" and ")} were unresponsive for ${silentMs.join(" and ")} ms`);
     if (agentsCount === 1) {
       // Once for each of its agents. A guest that seems unprotected less often had an agent whose reports did not arrive, and the
       // operator has replaced the next agent without waiting for the copy.
@@ -199,7 +201,7 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     return seen;
   }
 
-  /** No guest was unprotected while a pod was made or an agent loaded its code. */
+  /** No guest was unprotected while a pod was created or an agent loaded its code. */
   async function expectAgentsAhead(seen: readonly Unprotected[]): Promise<void> {
     const starts = (await listAgents()).map(({ status }) => status?.containerStatuses?.[0]?.state?.running?.startedAt);
     const lastStartMs = Math.max(...starts.map((at) => Date.parse(at ?? "")));
@@ -273,7 +275,7 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     );
 
     test(
-      "from this one to the next: no guest changes sides or waits for a new QEMU, so only its copy is left",
+      "from this one to the next: no guest switches over or waits for a new QEMU, so only the resync remains",
       async () => {
         const before = await listPlaces();
         const podLabels = { release: "next" };
@@ -295,7 +297,7 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     );
   } else {
     test(
-      "[upgrade-protocol] engines that do not understand those of before: each guest is protected as soon as both of its agents are new",
+      "[upgrade-protocol] incompatible engines: each guest is protected as soon as both of its agents are new",
       async () => {
         await expectAgentsAhead(await change("other protocol", upgrade, isOf(target.tag), 3));
       },
@@ -303,7 +305,7 @@ export function testUpgrade({ from, to, flag }: UpgradeOptions): void {
     );
 
     test(
-      "[rollback-protocol] helm rollback goes back from them, too, although the operator of before knows nothing of protocols",
+      "[rollback-protocol] helm rollback also works, although the earlier operator is unaware of protocol versions",
       async () => {
         const goBack = (): Promise<string> => platform.helm(["rollback", "twinrun", "1"]);
         await change("rollback of the protocol", goBack, isOf(earlier.tag), 3);

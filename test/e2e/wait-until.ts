@@ -6,8 +6,8 @@ const lookMs = 100;
 type Seen<T> = T | undefined | false;
 
 /**
- * Looks until there is something to see, and returns it. A look that fails is repeated, because an API server may be slow just now;
- * the failure after five minutes names `what` and the last such error.
+ * Polls until there is a result, and returns it. A failed poll is retried, because the API server may be slow. The
+ * timeout error after five minutes names `what` and the last such error.
  */
 export async function waitUntil<T>(what: string, look: () => Seen<T> | Promise<Seen<T>>): Promise<T> {
   const deadlineMs = Date.now() + patienceMs;
@@ -23,5 +23,5 @@ export async function waitUntil<T>(what: string, look: () => Seen<T> | Promise<S
     }
     await sleep(lookMs);
   }
-  throw new Error(`waited in vain until ${what}`, { cause });
+  throw new Error(`timed out waiting until ${what}`, { cause });
 }

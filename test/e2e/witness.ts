@@ -1,6 +1,6 @@
 /**
- * A protected guest and the client that watches it: four connections that are never made anew, and a count of every reply that
- * was lost, duplicated or reordered. What is done to the cluster is a fault; after each the guest must be protected again.
+ * A protected guest and its verifying client, which holds four connections without reconnecting and counts lost,
+ * duplicated and reordered replies. The guest must be protected again after each injected fault.
  */
 import { expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -13,7 +13,7 @@ import { describeWith } from "../lab/kubernetes/describe-with.ts";
 import { buildProtectedGuest, type ManifestWish } from "./guest-manifests.ts";
 import { type Platform } from "./platform.ts";
 
-/** Jest's describe where there is all that a platform needs; else one that skips, and says what to do. */
+/** Jest's describe if the platform's tools are installed. Otherwise it skips the tests, with installation advice. */
 export const describeOnCluster = (file: string): ReturnType<typeof describeWith> => describeWith(needed, file);
 
 const needed = [
@@ -21,11 +21,11 @@ const needed = [
   ...(["kubelet", "kube-proxy", "kubectl", "helm"] as const),
 ];
 
-/** For one fault and all that comes of it. */
+/** The timeout for one fault, including the recovery. */
 export const faultMsMax = 600_000;
-/** For a platform: the first run builds images, later ones take a minute. */
+/** The timeout for starting a platform. The first run builds images, later ones take a minute. */
 export const setUpMsMax = 1_500_000;
-/** Longer than anything that is survived. */
+/** Longer than any survivable outage. */
 const STALL_MS = 180_000;
 const CONNECT_TIMEOUT_MS = 150_000;
 const REPLIES_ENOUGH = 100;
@@ -33,7 +33,7 @@ const CONNECTIONS = 4;
 
 const startedAtMs = performance.now();
 
-/** For people, with the time. */
+/** Logs a line with the elapsed time. */
 export function say(line: string): void {
   process.stderr.write(`[${((performance.now() - startedAtMs) / 1000).toFixed(1).padStart(7)} s] ${line}\n`);
 }
@@ -48,7 +48,7 @@ export type Scene = {
 export type ClusterFault = {
   readonly what: string;
   readonly strike: (scene: Scene) => Promise<void>;
-  /** Which node runs the guest in the end. */
+  /** The node that runs the guest afterwards: the same one, the former standby, or either. */
   readonly ends: "there" | "elsewhere" | "anywhere";
 };
 
@@ -70,7 +70,7 @@ export class ClusterWitness {
     return ClusterWitness.watch(platform, wish);
   }
 
-  /** Of a guest that is there; resolves when it has answered a while. */
+  /** Attaches to an existing guest. Resolves after its first replies. */
   static async watch(
     platform: Platform,
     wish: Pick<ManifestWish, "name" | "address" | "disks">,
@@ -90,20 +90,20 @@ export class ClusterWitness {
     return witness;
   }
 
-  /** As it is when all is well. */
+  /** Waits until the guest is protected, and returns its placement. */
   async readScene(): Promise<Scene> {
     const { status } = await this.#platform.waitUntilReady(this.#guest, faultMsMax / 2);
     const [primary, standby] = [status?.primary?.node ?? "", status?.standby?.node ?? ""];
     return { platform: this.#platform, guest: this.#guest, primary, standby };
   }
 
-  /** The fault, and what has to be so afterwards; the failure says what is not. */
+  /** Injects the fault, then waits until the guest is protected on the expected node and replies. */
   async endure({ what, strike, ends }: ClusterFault): Promise<ProtectedVm> {
     const scene = await this.readScene();
     const { primary, standby } = scene;
     await strike(scene);
-    say(`${what}: done to ${primary} (standby ${standby})`);
-    // What is said right after a fault is what was before it.
+    say(`${what}: injected with primary ${primary} (standby ${standby})`);
+    // Right after a fault the status is still stale.
     await sleep(2_000);
     const after = await this.#waitUntilWhole(
       ends === "anywhere" ? undefined : { there: primary, elsewhere: standby }[ends],
@@ -120,7 +120,7 @@ export class ClusterWitness {
       : await this.#platform.waitForProtectedVm(this.#guest, ({ status }) => status?.primary?.node === primary);
   }
 
-  /** The guest answers so many times more; the client's patience with a silent one is the limit. */
+  /** Waits for `count` more replies, limited by the client's stall timeout. */
   async hear(count = REPLIES_ENOUGH): Promise<void> {
     const { repliesCount } = this.#client.progress;
     while (this.#client.progress.repliesCount < repliesCount + count) {
@@ -133,7 +133,7 @@ export class ClusterWitness {
     return this.#client.progress.repliesCount;
   }
 
-  /** The guest has not answered for so long; what was on its way comes before. */
+  /** Waits until no reply has arrived for `forMs`, so that replies in flight have drained. */
   async hearNothing(forMs: number): Promise<void> {
     for (let before = NaN; this.repliesCount !== before;) {
       before = this.repliesCount;
@@ -147,13 +147,13 @@ export class ClusterWitness {
     return result;
   }
 
-  /** The verdict on everything that was done before. */
+  /** Stops the client and checks the entire run. */
   async expectNothingLost(): Promise<void> {
     expect(await this.stop()).toMatchObject({ faults: [], connectionsSurvived: CONNECTIONS });
   }
 }
 
-/** The witness is asked for when the test runs, for it begins in one. */
+/** Takes a getter, because the witness is started by an earlier test. */
 export function testNothingLost(witness: () => ClusterWitness): void {
   test(
     "in the end no reply was lost, duplicated or reordered, and no connection broke",

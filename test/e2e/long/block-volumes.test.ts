@@ -30,7 +30,7 @@ describeOnCluster(import.meta.filename)("a guest on claims of mode Block", () =>
     await platform.stop();
   }, faultMsMax);
 
-  /** Both sides have a device in their pod, and what is below both is the same. */
+  /** Both sides have a device in their pod, and the backing data is identical. */
   async function expectEqualDisks({ status }: ProtectedVm): Promise<void> {
     for (const node of nodes) {
       expect(statSync(`${rootOf(status?.guest ?? "", node)}${devicePathOf("disk")}`).isBlockDevice()).toBe(true);
@@ -43,7 +43,7 @@ describeOnCluster(import.meta.filename)("a guest on claims of mode Block", () =>
   }
 
   test(
-    "both sides have the same on their devices",
+    "the devices of both sides are identical",
     async () => {
       await expectEqualDisks(await platform.waitUntilReady(guest));
     },
@@ -51,7 +51,7 @@ describeOnCluster(import.meta.filename)("a guest on claims of mode Block", () =>
   );
 
   test.each(["primary", "standby"] as const)(
-    "the node of the %s loses its power: the guest goes on, and is whole again with the same on both devices",
+    "the node of the %s loses power: the guest keeps running, and is protected again with identical devices",
     async (role) => {
       const scene = await witness.readScene();
       await platform.lab.powerOff(scene[role]);

@@ -1,6 +1,6 @@
 /**
  * The vault that the chart installs, with real agents and the certificates that the operator issues, as docs/guides/dr/failover-and-failback.md
- * describes it. One cluster plays both sites: the guest moves into it under another name, and returns. The images are
+ * describes it. One cluster acts as both sites: the guest moves into it under another name, and returns. The images are
  * those of the Containerfile.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
@@ -63,7 +63,7 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
     );
 
   test(
-    "keeps the points of a site that has the credentials which the command prints, also when its pod is replaced",
+    "stores the points of a site that has the credentials which the command prints, also when its pod is replaced",
     async () => {
       const secret = parse(await twinrun(platform, "recovery", "credentials", "--site", "hamburg")) as KubeObject;
       await platform.apply({ ...secret, metadata: { ...secret.metadata, namespace: systemNamespace } });
@@ -93,7 +93,7 @@ describeOnCluster(import.meta.filename)("the chart's vault", () => {
   );
 
   test(
-    "lets a guest move into its cluster and return, with all that it has written at either site",
+    "lets a guest move into its cluster and fail back, with all that it has written at either site",
     async () => {
       const homeCount = await writeFrom(platform.lab, 0);
       await kubectl(platform, "annotate", "namespace", tenantNamespace, "twinrun.dev/may-recover=hamburg:shop");

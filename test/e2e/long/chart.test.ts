@@ -1,7 +1,6 @@
 /**
- * The chart on a cluster, in the order in which its users meet it: `helm test`, a removal that is refused, an upgrade and a
- * rollback under load, what a pod without a certificate gets, the removal, a second installation. One guest is protected
- * meanwhile, and one client counts that never reconnects.
+ * Chart lifecycle on a cluster: `helm test`, a refused uninstall, upgrade and rollback under load, access without a
+ * certificate, uninstall, and reinstall. One guest is protected meanwhile, with one client that never reconnects.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { readFileSync } from "node:fs";
@@ -73,7 +72,7 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
     return items.map(({ metadata: { namespace = "", name, uid = "" } }) => `${namespace}/${name} ${uid}`).sort();
   }
 
-  /** Everything of Twinrun changes its pods; the client must not notice, and the pair be whole in the end. */
+  /** Replaces all Twinrun pods. The client must not notice, and the pair must end up in sync. */
   async function rollUnderLoad(what: string, change: () => Promise<unknown>, isWanted: (pod: TwinrunPod) => boolean) {
     say(`${what}: ${(await listVmis()).join(", ")}`);
     const watch = watchReadiness(platform);
@@ -103,7 +102,7 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
   );
 
   test(
-    "a guest is protected, and a client counts its answers",
+    "a guest is protected, and a client counts its responses",
     async () => {
       const placement = { nodes: ["node-a", "node-b"] };
       witness = await ClusterWitness.start(platform, { name: guest, kind: "busybox", address, placement });
@@ -193,7 +192,7 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
   testNothingLost(() => witness);
 
   test(
-    "without ProtectedVMs helm uninstall removes everything, and with crds.keep=false the definitions",
+    "without ProtectedVMs helm uninstall removes everything, and with crds.keep=false the CRDs",
     async () => {
       await platform.cluster.remove({ kind: protectedVms, namespace: tenantNamespace, name: guest });
       while ((await platform.readProtectedVm(guest)) !== undefined) {
@@ -201,7 +200,7 @@ describeOnCluster(import.meta.filename)("the chart on a cluster", () => {
       }
       await platform.helm(["upgrade", "twinrun", chart, "--reuse-values"], { crds: { keep: false } });
       await platform.helm(["uninstall", "twinrun", "--wait"]);
-      // Pods have their time to end, and their volumes wait for that.
+      // Pods have a grace period, and their volumes are deleted after it.
       while ((await listLeft(platform)).some((left) => /^(pods|persistentvolumeclaims) /.test(left))) {
         await sleep(500);
       }
@@ -232,14 +231,14 @@ type Place = KubeObject & {
   };
 };
 
-/** Of a node, a pod or a Service. */
+/** The IP address of a node, pod or Service. */
 function addressOf(place: Place | undefined): string {
   const { addresses, podIP } = place?.status ?? {};
   const onNode = addresses?.find(({ type }) => type === "InternalIP")?.address;
   return onNode ?? podIP ?? place?.spec?.clusterIP ?? "";
 }
 
-/** `NAME=HOST:PORT` of everything that listens for Twinrun's own. */
+/** Lists `NAME=HOST:PORT` for all of Twinrun's internal listeners. */
 async function listPorts(platform: Platform, name: string): Promise<string[]> {
   const find = async (kind: ResourceKind, isMeant: (place: Place) => boolean): Promise<Place | undefined> => {
     const scope = kind.namespaced ? { namespace: systemNamespace } : {};
@@ -260,7 +259,7 @@ async function listPorts(platform: Platform, name: string): Promise<string[]> {
   ];
 }
 
-/** In a pod of the tenant's, with the certificate of node-c, which is no side of the guest. */
+/** Runs in a tenant's pod, with the certificate of node-c, which hosts no side of the guest. */
 async function knock(platform: Platform, targets: readonly string[]): Promise<string> {
   const script = readFileSync(join(import.meta.dirname, "../knock.ts"), "utf8");
   const stolen = async (file: string): Promise<string> =>
@@ -302,7 +301,7 @@ const clusterPlurals: Readonly<Record<string, readonly string[]>> = {
   "admissionregistration.k8s.io/v1": ["validatingadmissionpolicies", "validatingadmissionpolicybindings"],
 };
 
-/** What there is of Twinrun in the cluster, but its namespaces and what Kubernetes itself puts into each. */
+/** Lists Twinrun's objects in the cluster, except its namespaces and their default objects. */
 async function listLeft(platform: Platform): Promise<string[]> {
   const kindsOf = (plurals: typeof clusterPlurals, namespaced: boolean): ResourceKind[] =>
     Object.entries(plurals).flatMap(([apiVersion, names]) =>

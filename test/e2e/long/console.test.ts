@@ -1,7 +1,7 @@
 /**
- * A tenant works with the chart's console, behind a Service, in Chromium. First the tenant creates a machine and changes it. Then
- * the tenant looks at a machine and at its screen, and the machine's node loses power. The second time the node also has the
- * console's pod that serves these pages, and the leading operator.
+ * The chart's console behind a Service, used by a tenant in Chromium. The tenant creates and edits a VM, then has its
+ * page and VNC console open while its node loses power. The second time, that node also runs the serving console pod
+ * and the leading operator.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
@@ -21,10 +21,10 @@ import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
 
 const guest = "web";
 const consoleLabel = "lab.twinrun.dev/console";
-/** Longer than the default, because a browser shares the processors with the guest. */
+/** Longer than the default, because a browser shares the CPUs with the guest. */
 const detectionTimeoutMs = 2_000;
 
-/** Whether a screen that was not there before is connected, and has something on it. */
+/** Checks that a new VNC console is connected and not blank. */
 const SHOWS_NEW_SCREEN = `(() => {
   const canvas = document.querySelector(".tw-screen canvas");
   if (canvas === null || canvas.isOld || canvas.width === 0) return false;
@@ -41,7 +41,7 @@ async function waitUntil(what: string, holds: () => Promise<boolean>): Promise<v
   const deadlineMs = Date.now() + faultMsMax / 3;
   while (!(await holds())) {
     if (Date.now() > deadlineMs) {
-      throw new Error(`waited in vain until ${what}`);
+      throw new Error(`timed out waiting until ${what}`);
     }
     await sleep(100);
   }
@@ -52,7 +52,9 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
   let browser: Browser | undefined;
   let context: BrowserContext;
   let address: string;
-  /** The nodes of the two operators, and the third. The browser comes in at `follower`, which stays on, as a load balancer would. */
+  /**
+   * The nodes of the two operators, and the third. The browser connects to `follower`, which stays up like a load balancer.
+   */
   let nodes: { readonly leader: string; readonly follower: string; readonly third: string };
 
   beforeAll(async () => {
@@ -83,7 +85,7 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
     return (await platform.cluster.list<Pod>(kindOf("v1", "Pod"), scope)).items;
   }
 
-  /** Where its ready pods are, and an empty name for each other pod. */
+  /** The nodes of its ready pods, and an empty name for each other pod. */
   const listNodesOf = async (component: string): Promise<readonly string[]> =>
     (await listPods(component)).map(({ spec, status }) =>
       status?.conditions?.some((each) => each.type === "Ready" && each.status === "True") === true
@@ -113,7 +115,7 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
     browser = await launchTrusting(present(findChromium(), "chromium (make setup installs it)"), installed.certificate);
   }
 
-  /** As a tenant, who has no right outside of his namespace. */
+  /** Acts as a tenant without permissions outside the namespace. */
   async function signIn(): Promise<void> {
     const inShop = (...words: string[]): Promise<string> =>
       kubectl(platform, "create", ...words, "-n", tenantNamespace);
@@ -254,7 +256,7 @@ describeOnCluster(import.meta.filename)("the console on a cluster", () => {
   );
 
   test(
-    "when a node loses power the page says so, and the screen goes on on the other node",
+    "when a node loses power the page reports it, and the VNC console continues on the other node",
     async () => {
       await runOn(nodes.third);
       await losePower(nodes.third, nodes.leader);

@@ -1,8 +1,7 @@
 /**
- * A DRPolicy with everything real: agents and couriers in their pods, and a vault on a computer of its own, which has a network for
- * the guests that it starts. The site is lost, its guest runs at the vault, and it comes home by the difference. In the end the
- * same cluster plays the other site as well, and gets the guest under another name with `recoverFrom`, from where it returns
- * once more.
+ * End-to-end DRPolicy test: agents and couriers in pods, and a vault on its own host with a guest network. The site is
+ * lost, its guest runs at the vault and fails back incrementally. Finally the same cluster acts as the other site,
+ * recovers the guest under another name with `recoverFrom`, and fails it back again.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { type ChildProcess } from "node:child_process";
@@ -45,7 +44,7 @@ import { qemuOf } from "../side-files.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
 
 const MIB = 2 ** 20;
-/** Data that does not compress, behind what the clients write: a return that copied everything would have to send it. */
+/** Incompressible data after the area that clients write. A failback by full copy would have to send it. */
 const ballast = { offset: 64 * MIB, bytes: 32 * MIB };
 const vaultProgram = join(import.meta.dirname, "../../../src/main/vault.ts");
 const VAULT_MARKER = "TWINRUN_PLAYED_VAULT";
@@ -60,7 +59,7 @@ function encodeSecret(name: string, { certPath, keyPath, caPath }: TlsFiles): Ku
 describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => {
   let platform: Platform;
   let directory: string;
-  /** The vault's computer. */
+  /** The vault's host. */
   let far: LabClient;
   let endpoint: string;
   let vault: ChildProcess | undefined;
@@ -133,7 +132,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   const waitForFreshness = (reason: string): Promise<ProtectedVm> =>
     platform.waitForProtectedVm("web", (vm) => findFreshness(vm)?.reason === reason, patienceMs);
 
-  /** What a tool for GitOps does in each round. */
+  /** Reapplies the manifests, as a GitOps tool does on each sync. */
   async function applyFromGit(...items: readonly Json[]): Promise<void> {
     const path = join(directory, "git.json");
     writeFileSync(path, JSON.stringify({ apiVersion: "v1", kind: "List", items }));
@@ -163,7 +162,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
     await expectHome(connection, writtenCount);
   }
 
-  /** Both sides have to hold the vault's newest point, for which little may have crossed the line. */
+  /** Both sides must have the vault's latest point, with little traffic on the WAN link. */
   async function expectHome(connection: number, writtenCount: number): Promise<void> {
     const exported = join(directory, `returned-${connection}.raw`);
     await askVault("export", "shop/web", "--to", exported);
@@ -200,7 +199,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   );
 
   test(
-    "a test at the vault is in the report here",
+    "a recovery test at the vault appears in the source site's report",
     async () => {
       expect(await askVault("test", "shop/web")).toMatch(/^passed/m);
       await waitForPolicy("RecoveryTested");
@@ -212,10 +211,10 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   );
 
   test(
-    "after the loss of the site the guest runs at the vault, and the site stands still when it comes back",
+    "after a site loss the guest runs at the vault, and stays paused at the site when that recovers",
     async () => {
       const { status } = await platform.waitUntilReady("web", patienceMs);
-      await writeFrom(platform.lab, 0); // The vault may never get these writes; then the return has to undo them.
+      await writeFrom(platform.lab, 0); // The vault may never get these writes; then the failback has to undo them.
       await Promise.all(nodes.map((node) => platform.lab.powerOff(node)));
       await askVault("start", "shop/web", "--reason", "power loss", "--yes", "--force-owner");
       await Promise.all(nodes.map((node) => platform.lab.powerOn(node)));
@@ -230,7 +229,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   );
 
   test(
-    "the guest returns by the difference, with what it wrote away from home",
+    "the guest fails back incrementally, with its writes from the recovery site",
     async () => {
       await expectReturn(1, await writeFrom(far, 1));
       await writeFrom(platform.lab, 2);
@@ -239,7 +238,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   );
 
   test(
-    "a guest that was moved to the vault stands still in its pod, and returns as well",
+    "a guest that was moved to the vault is paused in its pod, and also fails back",
     async () => {
       const homeCount = await writeFrom(platform.lab, 3);
       await askVault("move", "shop/web", "--reason", "new switches", "--yes");
@@ -252,11 +251,11 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   );
 
   test(
-    "a guest that moves into a cluster has every write that its client was told of, and stands still where it was",
+    "a guest that moves into a cluster has every acknowledged write, and is paused at the source",
     async () => {
-      await writeFrom(platform.lab, 9); // After its return the guest is protected before it has booted.
+      await writeFrom(platform.lab, 9); // After its failback the guest is protected before it has booted.
       const connection = 5;
-      // It writes until the guest stands still for the move.
+      // It writes until the guest is paused for the move.
       const options = { host: wish.address, connectionsCount: 1, firstConnection: connection, thinkMs: 200 };
       const client = startClient(platform.lab, "counted", { ...options, stallMs: 30_000 });
       await kubectl(platform, "annotate", "namespace", tenantNamespace, "twinrun.dev/may-recover=here:shop");
@@ -274,7 +273,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
   );
 
   test(
-    "a guest returns from a cluster with what it wrote there, after a first return was called off",
+    "a guest fails back from a cluster with its writes, after a first failback was cancelled",
     async () => {
       const sendBack = (...flags: readonly string[]): Promise<string> =>
         twinrun(platform, "recovery", "return", "moved", "--namespace", tenantNamespace, "--yes", ...flags);
@@ -288,7 +287,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
       await sendBack("--call-off", timeout);
       expect([undefined, "CalledOff"]).toContain(await readPhase());
 
-      // It writes until the guest stands still for its last point.
+      // It writes until the guest is paused for its last point.
       const options = { host: wish.address, connectionsCount: 1, firstConnection: 7, thinkMs: 200 };
       const client = startClient(platform.lab, "counted", { ...options, stallMs: 30_000 });
       const said = await sendBack(timeout);
@@ -300,7 +299,7 @@ describeOnCluster(import.meta.filename)("disaster recovery on a cluster", () => 
       const [disk = ""] = listDisks(await platform.waitUntilReady("web", patienceMs));
       expect(findMissingInImage([disk], 6, earlyCount)).toBeUndefined();
 
-      // Both have the same address, and only the one at home takes new writes.
+      // Both have the same address, and only the one at the source site accepts new writes.
       const homeCount = await writeFrom(platform.lab, 8);
       expect(findMissingInImage([disk], 8, homeCount)).toBeUndefined();
       const described = await twinrun(platform, "describe", "moved", "--namespace", tenantNamespace);

@@ -1,8 +1,8 @@
 /**
- * Disks below pods' volumes that fail, have no room left, hang or are slow, and a cable to the clients that is pulled out. A client
- * that never reconnects sees nothing of it; people see which part of which node it is, and what to do.
+ * Disk faults (errors, no space, hangs, latency) and a disconnected uplink. A client that never reconnects sees none of
+ * them. Users see the failed component, its node and the fix.
  *
- * The volumes are file systems on devices that fail when they are told to (test/lab/kubernetes/faulty-volumes.ts).
+ * The volumes are file systems on devices with fault injection (test/lab/kubernetes/faulty-volumes.ts).
  */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
@@ -59,7 +59,7 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
   const listFaults = ({ status }: ProtectedVm, node: string): readonly FaultStatus[] =>
     (status?.faults ?? []).filter((fault) => fault.node === node);
 
-  /** It is on record and in what kubectl says; both tell what to do. */
+  /** The fault appears in the record and in kubectl's output, both with the fix. */
   async function waitForFault(node: string, component: string, code: string): Promise<void> {
     const isIt = (fault: FaultStatus): boolean =>
       fault.component === component && fault.code === code && fault.state === "OutOfService";
@@ -82,13 +82,13 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
     await witness.hear();
   }
 
-  /** Protected, everything of the node is in service again, and both devices have the same. */
+  /** The guest is protected, all of the node's components are in service, and both devices are identical. */
   async function expectWhole(node: string): Promise<void> {
     const { status } = await platform.waitUntilReady(guest, faultMsMax / 2);
     await platform.waitForProtectedVm(guest, (vm) => listFaults(vm, node).every(({ state }) => state === "InService"));
     const paths = [status?.primary?.node, status?.standby?.node].map((each) => diskOf(status?.guest ?? "", each ?? ""));
     for (const path of paths) {
-      // What a write that failed left in this machine's memory is not on the device.
+      // A failed write can leave data in the host's page cache that is not on the device.
       const drop = ["dd", `if=${path}`, "iflag=nocache", "count=0", "status=none"];
       await collectOutput(spawn("dd", drop.slice(1)), drop, "here");
     }
@@ -98,7 +98,7 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
     await witness.hear();
   }
 
-  /** Makes the guest read what no cache of its has: sectors that its client had written. */
+  /** Makes the guest read uncached sectors that its client had written. */
   async function readDisk(): Promise<number> {
     const script = `exec 3<>/dev/tcp/${address}/${guestPorts.sectors}; echo 'vda 0 8' >&3; wc -c <&3`;
     return Number(await platform.lab.execute("c", ["bash", "-c", script]));
@@ -110,7 +110,7 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
       { trouble: "read", what: "a read fails", code: "DiskFailed" },
       { trouble: "full", what: "there is no room left", code: "DiskFull" },
     ] as const)(
-      "$what: the guest goes on at the other side and has seen nothing; the record says what to do",
+      "$what: the guest fails over without seeing an error, and the record has the fix",
       async ({ trouble, what, code }) => {
         const scene = await witness.readScene();
         await volumes.begin(scene.primary, trouble);
@@ -126,7 +126,7 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
     );
 
     test(
-      "requests take long: that is said while nothing is taken away from the guest, and not any more when it is well",
+      "slow requests are reported without isolating the disk, until it recovers",
       async () => {
         const scene = await witness.readScene();
         await volumes.begin(scene.primary, "slow");
@@ -140,7 +140,7 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
     );
 
     test(
-      "nothing is answered: the guest goes on at the other side instead of waiting with it",
+      "the disk hangs: the guest fails over instead of waiting",
       async () => {
         const scene = await witness.readScene();
         await volumes.begin(scene.primary, "hang");
@@ -158,7 +158,7 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
     { trouble: "write", what: "a write fails", reason: "DiskFailed", code: "DiskFailed" },
     { trouble: "full", what: "there is no room left", reason: "VolumeFull", code: "DiskFull" },
   ] as const)(
-    "under the standby $what: the guest goes on without it, and is protected again when it works",
+    "under the standby $what: the guest continues without it, and is protected again when it works",
     async ({ trouble, what, reason, code }) => {
       const { primary, standby } = await witness.readScene();
       await volumes.begin(standby, trouble);
@@ -174,7 +174,7 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
   );
 
   test(
-    "the cable of the node that runs the guest is pulled out: the guest goes where there is one",
+    "the primary's uplink is disconnected: the guest moves to the node with a working uplink",
     async () => {
       for (const name of nodes) {
         const annotations = { [UPLINKS_ANNOTATION]: uplink };
@@ -203,7 +203,7 @@ describeOnCluster(import.meta.filename)("a guest on volumes that fail", () => {
   }
 
   test(
-    "the only disk left lacks acknowledged writes: the guest rests until a person takes it as it is, and boots from it",
+    "the only disk left lacks acknowledged writes: the guest stays down until a user forces it to boot from that disk",
     async () => {
       const { primary, standby } = await witness.readScene();
       const writer = await ClusterWitness.watch(platform, { name: guest, address });

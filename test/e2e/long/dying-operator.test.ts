@@ -1,6 +1,7 @@
 /**
- * An operator that dies after every single thing it does, on real nodes with real guests: from a ProtectedVM's creation until it is
- * protected, through a re-protection on another node, and to its deletion. What there is in the end is what a calm operator made.
+ * Operator crash test on real nodes with real guests. The operator dies after every action: from a ProtectedVM's
+ * creation, through re-protection on another node, to its deletion. The result must equal that of an operator that does
+ * not crash.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -24,14 +25,14 @@ const pool = { "twinrun.test/pool": "x" };
 /** Kubernetes takes 50 s to find a node gone, Twinrun waits a minute more for it. */
 const lifeMsMax = 900_000;
 
-/** The operator's process on this machine, with the rights of its service account, again and again. */
+/** Runs the operator locally with its service account's permissions, and restarts it after each crash. */
 class DyingOperator {
   readonly #platform: Platform;
   readonly #directory = mkdtempSync(join(tmpdir(), "twinrun-operator-"));
   readonly #deaths = new Map<string, number>();
   /** Every action that it died after. */
   readonly #known = new Set<string>();
-  /** How many actions the next life may do before the one it dies after. */
+  /** The number of actions that the next process may complete before the one that it dies after. */
   #unharmed = 0;
   #child: ChildProcess | undefined;
   #isStopping = false;
@@ -41,7 +42,7 @@ class DyingOperator {
     this.#platform = platform;
   }
 
-  /** How often it died after which action. */
+  /** The number of crashes after each action. */
   get deaths(): ReadonlyMap<string, number> {
     return this.#deaths;
   }
@@ -52,11 +53,11 @@ class DyingOperator {
     this.#lives = this.#live(writeTokenKubeconfig(this.#platform.lab.plane, mounted));
   }
 
-  /** `said`: the action it told of last, if it came so far as to do one; before that it writes the status. */
+  /** `said` is the last action that it logged, if it got that far. It writes the status before its first action. */
   #noteDeath(said: RegExpExecArray | undefined): void {
     const [line = "", action = "writeStatus"] = said ?? [];
     this.#deaths.set(action, (this.#deaths.get(action) ?? 0) + 1);
-    // What each life does first, it does again: the next one has to come a step further.
+    // Each process repeats this first action, so the next one must get a step further.
     this.#unharmed = line !== "" && this.#known.has(line) ? this.#unharmed + 1 : 0;
     this.#known.add(line);
   }
@@ -68,7 +69,7 @@ class DyingOperator {
     rmSync(this.#directory, { recursive: true });
   }
 
-  /** It leaves its lead behind each time; nobody waits 15 s for the end of a lease here. */
+  /** Each crash leaves the leader Lease held. This avoids waiting 15 s for it to expire. */
   async #mayLive(): Promise<boolean> {
     const leases = kindOf("coordination.k8s.io/v1", "Lease");
     await this.#platform.cluster.remove({ kind: leases, namespace: systemNamespace, name: "twinrun-operator" });
@@ -100,7 +101,7 @@ class DyingOperator {
   }
 }
 
-/** Kinds and namespaces of all that was made for guests; names have uids in them. */
+/** Lists the kinds and namespaces of all objects created for guests. Names are omitted because they contain uids. */
 async function listMade({ cluster }: Platform): Promise<readonly string[]> {
   const kinds = [
     ["twinrun.dev/v1alpha1", "GuestPair"],
@@ -125,7 +126,7 @@ async function waitForMade(platform: Platform, made: readonly string[]): Promise
   }
 }
 
-/** One that is still ending does things, too. */
+/** Waits for its pods to go, because a terminating operator still reconciles. */
 async function endCalmOperator(platform: Platform): Promise<void> {
   const labels = "app.kubernetes.io/component=operator";
   await kubectl(platform, "--namespace", systemNamespace, "scale", "deployment/twinrun-operator", "--replicas=0");
@@ -139,7 +140,7 @@ async function restoreOperator(platform: Platform): Promise<void> {
   await kubectl(platform, "rollout", "status", ...deployment, "--timeout=3m");
 }
 
-/** Whether a bound is kept is for the machine to say, and no end that anything comes to. */
+/** Meeting the latency bound depends on the host's load, so it is not part of the final state. */
 const endOf = ({ status }: ProtectedVm): unknown =>
   status?.conditions
     ?.filter(({ type }) => type !== "LatencyWithinBound")
@@ -171,7 +172,7 @@ describeOnCluster(import.meta.filename)("a guest of an operator", () => {
     return endOf(await platform.waitForProtectedVm(name, isSound));
   }
 
-  /** From nothing to nothing; the client must not notice anything before the end. */
+  /** Runs the lifecycle from creation to deletion. The client must not notice anything before the deletion. */
   async function live(name: string, address: string): Promise<Life> {
     const witness = await ClusterWitness.start(platform, {
       name,
@@ -207,7 +208,7 @@ describeOnCluster(import.meta.filename)("a guest of an operator", () => {
   }
 
   test(
-    "that is calm becomes whole on another node when one stays off, and leaves nothing there",
+    "that does not crash is protected again on another node when one stays off, and leaves nothing there",
     async () => {
       calm = await live("calm", "10.77.0.63");
     },
@@ -215,14 +216,14 @@ describeOnCluster(import.meta.filename)("a guest of an operator", () => {
   );
 
   test(
-    "that dies after every action comes to the same end, and nothing is there twice",
+    "that dies after every action reaches the same state, without duplicates",
     async () => {
       await endCalmOperator(platform);
       dying = new DyingOperator(platform);
       await dying.start();
       const life = await live("dying", "10.77.0.64");
       while (!dying.deaths.has("removeFinalizer")) {
-        await sleep(100); // The ProtectedVM is gone a moment before the operator dies of it.
+        await sleep(100); // The ProtectedVM is gone a moment before the operator crashes.
       }
       say(`the operator died: ${[...dying.deaths].map(([action, times]) => `${action} ${times}`).join(", ")}`);
       expect(life).toEqual(calm);

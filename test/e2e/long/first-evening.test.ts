@@ -165,7 +165,7 @@ describeOnCluster(import.meta.filename)("[install-page] the installation page, w
       faultMsMax,
     );
 
-    test("the API server takes the sample as it is", async () => {
+    test("the API server accepts the sample unchanged", async () => {
       expect(await type(findCommand("kubectl apply --filename config"), root)).toContain("web created");
       await type(`kubectl delete protectedvm web --namespace ${tenantNamespace}`);
     });

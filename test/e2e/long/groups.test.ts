@@ -1,6 +1,6 @@
 /**
- * Two guests of a group on a cluster, each with a client that never reconnects. They start in their order, and whatever is done to
- * one of them, they are together again; what is done to their node neither of them loses anything by.
+ * A failover group of two guests on a cluster, each with a client that never reconnects. They start in order, end up on
+ * the same node after a fault of either, and lose nothing when their node fails.
  */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { kindOf, type KubeObject } from "../../../src/platform/kube/kube-object.ts";
@@ -13,7 +13,7 @@ import { describeOnCluster, faultMsMax, say, setUpMsMax, testNothingLost, Cluste
 
 const group = "shop";
 const placement = { nodes: ["node-a", "node-b"] };
-/** Nothing but what is done here is to move them, however busy the machine is. */
+/** Only injected faults may move them, however busy the host is. */
 const detectionTimeoutMs = 5_000;
 const wishes = [
   { name: "web", kind: "busybox", address: "10.77.0.71", placement, group, order: 1, detectionTimeoutMs },
@@ -35,7 +35,7 @@ describeOnCluster(import.meta.filename)("a group of guests on a cluster", () => 
     await platform.stop();
   }, faultMsMax);
 
-  /** All of them, protected; the failure shows how one of them was. */
+  /** Waits until all are protected. The error shows the last status of one of them. */
   async function waitUntilTogether(node: string): Promise<void> {
     for (const name of names) {
       await platform.waitForProtectedVm(
@@ -51,7 +51,7 @@ describeOnCluster(import.meta.filename)("a group of guests on a cluster", () => 
     await Promise.all(witnesses.map((witness) => witness.hear()));
   }
 
-  /** Of this guest alone, on this node. */
+  /** Affects only this guest on this node. */
   async function killQemu(name: string, node: string): Promise<void> {
     const guest = present((await platform.readProtectedVm(name))?.status?.guest, "the guest's name");
     process.kill(qemuOf(guest, node), "SIGKILL");
@@ -62,7 +62,7 @@ describeOnCluster(import.meta.filename)("a group of guests on a cluster", () => 
     "they are placed together, and the second one starts when the first one runs",
     async () => {
       for (const wish of wishes) {
-        await platform.apply(buildProtectedGuest(wish)); // The one that waits first.
+        await platform.apply(buildProtectedGuest(wish)); // The dependent guest is applied first.
       }
       await waitUntilTogether("node-a");
       const { items } = await platform.cluster.list(vmis);
@@ -101,7 +101,7 @@ describeOnCluster(import.meta.filename)("a group of guests on a cluster", () => 
   );
 
   test(
-    "their node loses power: both go on together",
+    "their node loses power: both fail over together",
     async () => {
       await cyclePower(platform, "node-b");
       await waitUntilTogether("node-a");

@@ -1,9 +1,8 @@
 /**
- * A guest of HighAvailability on a cluster. A fault of the side that runs it is a reboot on the other node, with every write that a
- * client was told is done; everything else, planned work and changes of the level before all, is seen by nobody.
+ * A HighAvailability guest on a cluster. A fault of the primary causes a reboot on the other node, with every
+ * acknowledged write. Clients notice nothing else, in particular no planned work or mode change.
  *
- * One pair lives through all of it, in this order; in the end a VirtualMachine that was there before gets this level and is given
- * back.
+ * The tests run in order on one pair. The last one adopts an existing VirtualMachine in this mode and releases it.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -26,7 +25,7 @@ const guest = "mailbox";
 const address = "10.77.0.71";
 const connectionsCount = 4;
 const SERVICES_MS_MAX = 120_000;
-/** Of a client whose guest boots anew: what it was not told by then it will not be told. */
+/** For a client whose guest reboots: replies that have not arrived by then never will. */
 const STALL_MS = 15_000;
 
 const protectedVms = kindOf("twinrun.dev/v1alpha1", "ProtectedVM");
@@ -66,7 +65,7 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
     }
   }
 
-  /** Strikes at the side that runs the guest; what was acknowledged until then is on the disk of the one that boots. */
+  /** Injects a fault at the primary. Every acknowledged write must be on the disk of the side that boots. */
   async function expectBoot(what: string, strike: (scene: Scene & { readonly id: string }) => unknown): Promise<void> {
     const scene = await readScene();
     const { id, standby } = scene;
@@ -140,7 +139,7 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
   );
 
   test(
-    "the standby's node loses power: it stands still until the quorum has spoken, and no connection breaks",
+    "the standby's node loses power: it is paused until the quorum responds, and no connection breaks",
     async () => {
       const { primary, standby } = await readScene();
       const witness = await ClusterWitness.watch(platform, wish);
@@ -156,7 +155,7 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
   );
 
   test(
-    "a switchover, a drain and changes of the level are seen by nobody",
+    "clients notice no switchover, drain or mode change",
     async () => {
       const witness = await ClusterWitness.watch(platform, wish);
       const first = await readScene();
@@ -190,7 +189,7 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
   );
 
   test(
-    "raised to FaultTolerant it survives its node, and nobody sees that",
+    "changed to FaultTolerant it survives the loss of its node unnoticed",
     async () => {
       await platform.cluster.patch(
         { kind: protectedVms, namespace: tenantNamespace, name: guest },
@@ -207,7 +206,7 @@ describeOnCluster(import.meta.filename)("HighAvailability", () => {
   );
 
   test(
-    "a VirtualMachine that is made in the same moment gets this level, and runs on when its ProtectedVM is deleted",
+    "a VirtualMachine created at the same time gets this mode, and keeps running when its ProtectedVM is deleted",
     async () => {
       const machine = { name: "till", kind: "busybox", address: "10.77.0.72" } as const;
       await platform.apply(buildMachine(machine));

@@ -73,7 +73,7 @@ describeOnCluster(import.meta.filename)("the hook as a Plugin of KubeVirt", () =
   );
 
   test(
-    "after the change back the guest goes on, and a new standby gets the sidecar",
+    "after the change back the guest keeps running, and a new standby gets the sidecar",
     async () => {
       await changeMode("Sidecar");
       await endure("switchover-requested");

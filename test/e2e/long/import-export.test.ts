@@ -1,7 +1,7 @@
 /**
- * Disk images become protected guests on a cluster, and guests become disk images: what goes in comes out.
+ * Import and export round trips on a cluster, with `kubectl twinrun`.
  *
- * As people do it, by `kubectl twinrun`. The guest is the lab's busybox, whose kernel the cluster has; its disk is imported.
+ * The guest is the lab's busybox. The cluster has its kernel, and its disk is imported.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { type ChildProcess, execFileSync } from "node:child_process";
@@ -25,7 +25,7 @@ const diskBytes = 192 * MIB;
 const contentBytes = 120 * MIB;
 const nodes = ["node-a", "node-b"];
 const address = "10.77.0.64";
-/** What is looked at here is not how fast a fault is noticed. */
+/** Detection time is not tested here. */
 const detectionTimeoutMs = 5_000;
 
 describeOnCluster(import.meta.filename)("disk images", () => {
@@ -93,7 +93,7 @@ describeOnCluster(import.meta.filename)("disk images", () => {
       .filter((name) => name.startsWith("twinrun-volume-"));
 
   test(
-    "an import that is broken off leaves what arrived, and goes on from there",
+    "an interrupted import retains the received data and resumes from there",
     async () => {
       const first = start(importAs("imported", "source.qcow2", "booting.json"));
       await untilSaid(first.child, /MiB, [0-9.]+ MiB/);
@@ -123,7 +123,7 @@ describeOnCluster(import.meta.filename)("disk images", () => {
   );
 
   test(
-    "what is there already is not imported over",
+    "an import does not overwrite existing data",
     async () => {
       const { status, said } = await start(importAs("imported", "source.qcow2", "booting.json")).ended;
       expect(status).toBe(3);
@@ -133,7 +133,7 @@ describeOnCluster(import.meta.filename)("disk images", () => {
   );
 
   test(
-    "while the guest runs, export wants --live, and then pauses it for a moment",
+    "while the guest runs, export requires --live, and then pauses it for a moment",
     async () => {
       const refused = await start(["export", "imported", "-f", file("live.qcow2")]).ended;
       expect(refused.status).toBe(3);
@@ -181,7 +181,7 @@ describeOnCluster(import.meta.filename)("disk images", () => {
   );
 
   test(
-    "what was imported stays when the ProtectedVM goes, and the same command takes it as it is",
+    "imported disks outlive the ProtectedVM, and the same command reuses them",
     async () => {
       await platform.cluster.remove(refOf(kindOf("twinrun.dev/v1alpha1", "ProtectedVM"), "bare"));
       while ((await platform.readProtectedVm("bare")) !== undefined) {
@@ -213,7 +213,7 @@ function untilSaid(child: ChildProcess, wanted: RegExp): Promise<void> {
   });
 }
 
-/** The disks are what is imported. */
+/** The import supplies the disks. */
 function withoutDisks(guest: KubeObject): Json {
   const change = {
     template: { spec: { volumes: null, domain: { devices: { disks: null } } } },

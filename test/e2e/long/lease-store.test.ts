@@ -36,7 +36,7 @@ describeOnCluster(import.meta.filename)("on a cluster whose quorum has its recor
   );
 
   test(
-    "without the API server a failover waits: nobody hears the guest until it is back, and then it goes on",
+    "without the API server a failover waits: the guest is silent until it is back, and then resumes",
     async () => {
       const { primary, standby } = await witness.readScene();
       await platform.lab.stopApiServer();
@@ -53,9 +53,9 @@ describeOnCluster(import.meta.filename)("on a cluster whose quorum has its recor
     faultMsMax,
   );
 
-  test("doctor says what the store means", async () => {
+  test("doctor explains the consequences of this store", async () => {
     const doctor = [process.execPath, "src/main/kubectl-twinrun.ts", "doctor"];
-    // It fails where anything is amiss in the lab; what it says counts.
+    // Any problem in the lab makes it fail, so only its output is checked.
     const args = ["-c", '"$@" || true', "sh", ...doctor, "--kubeconfig", platform.lab.kubeconfigPath];
     const child = spawn("sh", args, { cwd: root, stdio: ["ignore", "pipe", "pipe"] });
     expect(await collectOutput(child, doctor, "here")).toMatch(/WARN +QuorumStore:/);

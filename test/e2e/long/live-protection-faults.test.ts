@@ -1,8 +1,8 @@
 /**
- * Faults in a live protection, each at the point where it hurts: never two guests, and never none without need. A client that never
- * reconnects judges each fault, and the taps of both QEMUs show who has sent.
+ * Faults at the critical points of a live protection: the guest never runs twice, and is never stopped needlessly. A
+ * client that never reconnects checks each fault, and the taps of both QEMUs show which one has sent packets.
  *
- * Every test can run by itself. One machine serves until its guest has left its ordinary instance.
+ * Every test can run by itself. A VM is reused until its guest has left its ordinary VMI.
  */
 import { afterAll, afterEach, beforeAll, expect, test } from "@jest/globals";
 import { type Json } from "../../../src/lib/json-merge.ts";
@@ -30,7 +30,7 @@ type Scene = MigrationScene & { readonly senders: SenderWatch; readonly original
 type ClientWish = Parameters<typeof ClusterWitness.watch>[2];
 
 const quorumReplicasCount = 2;
-/** QEMU goes on copying while the migrator stands, and must not be through with the memory before the fault strikes. */
+/** QEMU keeps copying while the migrator is halted, and must not finish the memory before the fault is injected. */
 const slowLink = { checkpoint: { resyncMiBPerSecond: 2 } };
 /** The usual client dirties the disks faster than that link copies them. */
 const slowClient = { thinkMs: 400 };
@@ -127,7 +127,7 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
   }
 
   test(
-    "[live-quorum-start] the quorum is away from the start: nothing is begun until it answers",
+    "[live-quorum-start] the quorum is down from the start: nothing starts until it responds",
     async () => {
       const scene = await prepare();
       const { machine, watch, witness } = scene;
@@ -147,7 +147,7 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
   );
 
   test.each(faultsThatKeep.map((fault) => [fault.what, fault] as const))(
-    "%s: the guest goes on where it was",
+    "%s: the guest continues at the source",
     async (_, { at, strike, reason }) => {
       const scene = await prepare(at === "memory" ? slowClient : {});
       await protectUpTo(scene, at);
@@ -156,7 +156,7 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
         scene.release();
         released.resolve(undefined);
       };
-      // The next attempt may begin while the strike still mends things, and must not move the guest.
+      // The next attempt may begin while the fault is still being repaired, and must not move the guest.
       const ending = released.promise.then(async () => {
         const report = await scene.watch.waitForReport("an outcome", hasOutcome);
         arm(scene, "disks");
@@ -170,7 +170,7 @@ describeOnCluster(import.meta.filename)("in a live protection", () => {
   );
 
   test.each(faultsThatMove.map((fault) => [fault.what, fault] as const))(
-    "%s: the guest goes on at the target",
+    "%s: the guest continues at the target",
     async (_, { at, strike }) => {
       const scene = await prepare(freshSectors);
       const { machine, witness, senders } = scene;

@@ -13,7 +13,7 @@ import { SenderWatch } from "../sender-watch.ts";
 import { waitUntil } from "../wait-until.ts";
 import { ClusterWitness, describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
 
-/** Also an emulated guest on a busy host rewrites more in a second than this carries, and the switch may take only 0.3 s. */
+/** Even an emulated guest on a busy host dirties memory faster than this rate, and the switch may take only 0.3 s. */
 const slowLink = { checkpoint: { resyncMiBPerSecond: 2 } };
 const churnedMiB = 16;
 
@@ -42,7 +42,7 @@ describeOnCluster(import.meta.filename)("live protection", () => {
     witness = await ClusterWitness.watch(platform, machine, { disksCount });
   }
 
-  /** Protects the machine as a person does; afterwards the guest runs on the other node, in the same boot. */
+  /** Protects the VM as a user does; afterwards the guest runs on the other node, in the same boot. */
   async function expectProtectedLive(): Promise<void> {
     const { name, source, target } = machine;
     const remembered = await machine.ask("remember");
@@ -79,7 +79,7 @@ describeOnCluster(import.meta.filename)("live protection", () => {
     afterAll(() => watch.stop());
 
     test(
-      "a guest that changes its memory too fast is left as it was, and is told so",
+      "a guest that changes its memory too fast is left as it was, and the reason is reported",
       async () => {
         expect(await machine.ask(`churn ${churnedMiB}`)).toBe("done");
         const senders = new SenderWatch(machine);
@@ -111,7 +111,7 @@ describeOnCluster(import.meta.filename)("live protection", () => {
     test("kubectl twinrun protect moves it to the second node while it runs", expectProtectedLive, faultMsMax);
 
     test(
-      "when that node loses power, its old place takes over",
+      "when that node loses power, the original node takes over",
       async () => {
         const { name, source, target } = machine;
         await platform.lab.powerOff(target);
@@ -122,7 +122,7 @@ describeOnCluster(import.meta.filename)("live protection", () => {
       faultMsMax,
     );
 
-    test("it is given back without a restart, and no reply was ever lost", expectGivenBack, faultMsMax);
+    test("it is released without a restart, and no reply was ever lost", expectGivenBack, faultMsMax);
   });
 
   describe("of a machine with UEFI, a guest agent and a hot-plugged disk", () => {
@@ -139,7 +139,7 @@ describeOnCluster(import.meta.filename)("live protection", () => {
     afterAll(() => watch.stop());
 
     test(
-      "it moves while it runs, and its agent answers at the new place",
+      "it moves while it runs, and its agent responds on the new node",
       async () => {
         expect(machine.qemu.read("cmdline")).toContain("pflash0=");
         const { metadata } = machine.instance;
@@ -151,6 +151,6 @@ describeOnCluster(import.meta.filename)("live protection", () => {
       faultMsMax,
     );
 
-    test("it is given back without a restart, with all that it wrote to both disks", expectGivenBack, faultMsMax);
+    test("it is released without a restart, with all that it wrote to both disks", expectGivenBack, faultMsMax);
   });
 });

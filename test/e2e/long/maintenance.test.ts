@@ -1,6 +1,7 @@
 /**
- * Planned work on a cluster, with a client that never reconnects: both nodes of a guest are emptied with `kubectl twinrun
- * maintenance`, switched off and put back, one after the other; then KubeVirt's launchers and Twinrun's agents are replaced.
+ * Planned maintenance on a cluster, with a client that never reconnects. Each node of a guest in turn is drained with
+ * `kubectl twinrun maintenance`, powered off and returned to service. Then KubeVirt's launchers and Twinrun's agents
+ * are replaced.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -16,7 +17,7 @@ const address = "10.77.0.66";
 
 type Ran = { readonly status: number | null; readonly out: string; readonly said: string };
 
-/** `kubectl twinrun maintenance NODE STEP`, as a person gives it who does not want to be asked. */
+/** Runs `kubectl twinrun maintenance NODE STEP` without a confirmation prompt. */
 function maintenance(platform: Platform, node: string, step: string): Promise<Ran> {
   const args = ["maintenance", node, step, ...(step === "begin" ? ["--yes", "--reason", "a test"] : [])];
   const child = spawnTwinrun(platform, args);
@@ -50,7 +51,7 @@ describeOnCluster(import.meta.filename)("planned work on a cluster", () => {
   }
 
   test.each(["the node that runs the guest", "then the other one, where it runs now"])(
-    "%s is emptied, switched off, and works again",
+    "%s is drained, powered off, and returned to service",
     async () => {
       const { primary, standby } = await witness.readScene();
       expect(await maintenance(platform, primary, "begin")).toMatchObject({
@@ -73,7 +74,7 @@ describeOnCluster(import.meta.filename)("planned work on a cluster", () => {
   );
 
   test(
-    "both its launchers are outdated: its instances are made anew, and it changes sides",
+    "both its launchers are outdated: its VMIs are recreated, with a switchover",
     async () => {
       const { primary } = await witness.readScene();
       const before = await listOwnVmis();

@@ -1,6 +1,6 @@
 /**
- * Application monitoring from the chart, with its rights and policies: a web shop and its database are probed while probers, a disk,
- * the operator's leader and a node give trouble. Each test goes on where the one before has ended.
+ * Application monitoring with the chart's permissions and policies. A web shop and its database are probed during
+ * faults of probers, a disk, the operator's leader and a node. Each test continues from the state of the previous one.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -55,7 +55,7 @@ async function listProbers(): Promise<readonly Pod[]> {
   return (await platform.cluster.list<Pod>(pods, scope)).items;
 }
 
-/** How often each guest was said to be slow. */
+/** Counts the slowdown events of each guest. */
 function countSlowEvents(): Promise<number[]> {
   return Promise.all(
     guests.map(async (name) => {
@@ -73,7 +73,7 @@ function findSeries(text: string, name: string, labels: Readonly<Record<string, 
   return line === undefined ? undefined : Number(line.split(" ").at(-1));
 }
 
-/** Resolves when a leader has counted so many more right answers of the database. `look` is called once a second meanwhile. */
+/** Waits until a leader has counted `moreCount` more successful probes of the database. Calls `look` once a second. */
 async function waitForAnswers(moreCount: number, look?: () => Promise<void>): Promise<void> {
   let leastCount = Infinity;
   await waitUntil(async () => {

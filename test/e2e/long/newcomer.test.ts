@@ -1,5 +1,5 @@
 /**
- * A newcomer's path without a terminal, in Chromium before the chart's console with its two replicas: sign in, import a machine,
+ * A newcomer's path without a terminal, in Chromium with the chart's console with its two replicas: sign in, import a machine,
  * protect it, cut its node's power, watch, and export it again. The newcomer may edit one namespace, and nothing else.
  *
  * The guest is the lab's busybox on a disk that boots by itself, as in the demo's chapter. Random data after it make the import long.
@@ -113,7 +113,7 @@ describeOnCluster(import.meta.filename)("a newcomer without a terminal", () => {
     await see(/192 MiB/);
   }
 
-  /** The newcomer protects it, and sees it go on when its node loses power. */
+  /** The newcomer protects it, and sees it fail over when its node loses power. */
   async function protectAndCutPower(): Promise<void> {
     await button(`Protect ${guest}`).click();
     await locateProtected(page).waitFor();

@@ -1,6 +1,6 @@
 /**
- * A guest as they are found in examples of KubeVirt: its system is a containerDisk, its settings are cloud-init's, and nothing of
- * it is on a volume. Its node loses power, and what it had written is there: the client reads all of it, in the end.
+ * A guest as in KubeVirt's examples: a containerDisk, cloud-init, and no persistent volume. Its node loses power, and
+ * the client then reads back all that it had written.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { readdirSync, readFileSync, statSync } from "node:fs";
@@ -39,7 +39,7 @@ describeOnCluster(import.meta.filename)("a guest without a volume", () => {
     await platform.stop();
   }, patienceMs);
 
-  /** Both sides have the same disks, and these are larger than nothing. */
+  /** Both sides have identical, non-empty disks. */
   async function expectEqualDisks({ status }: ProtectedVm): Promise<void> {
     const nodes = [status?.primary?.node ?? "", status?.standby?.node ?? ""] as const;
     const [one, other] = [rootOf(status?.guest ?? "", nodes[0]), rootOf(status?.guest ?? "", nodes[1])];
@@ -51,7 +51,7 @@ describeOnCluster(import.meta.filename)("a guest without a volume", () => {
   }
 
   test(
-    "is protected, and goes on elsewhere with what it had written",
+    "is protected, and fails over with all its writes",
     async () => {
       const placement = { nodes: ["node-a", "node-b"] };
       const witness = await ClusterWitness.start(platform, {
@@ -75,7 +75,7 @@ describeOnCluster(import.meta.filename)("a guest without a volume", () => {
       await witness.expectNothingLost();
       await expectEqualDisks((await platform.readProtectedVm(guest)) ?? after);
       expect(readFileSync(settingsPath(rootOf(after.status?.guest ?? "", "node-b"))).equals(settings)).toBe(true);
-      // What the image had, where the guest does not write.
+      // The image's content, in an area that the guest does not write.
       const disk = readFileSync(`${rootOf(after.status?.guest ?? "", "node-b")}${diskPaths[0]}`);
       expect(disk.includes("container disk ")).toBe(true);
     },

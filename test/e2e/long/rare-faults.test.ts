@@ -1,4 +1,4 @@
-/** Faults that are rare or take long, on a cluster whose quorum has an etcd of its own; the last one ends the guest, and says so. */
+/** Rare or slow faults, on a cluster whose quorum has its own etcd. The last one reboots the guest, which is reported. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -121,7 +121,7 @@ type ApiEvent = KubeObject & {
   readonly regarding?: { readonly kind?: string; readonly name?: string };
 };
 
-/** What the operator told of the guest so far. */
+/** Lists the operator's events for the guest. */
 async function listEvents({ cluster }: Platform): Promise<readonly string[]> {
   const { items } = await cluster.list<ApiEvent>(kindOf("events.k8s.io/v1", "Event"), { namespace: tenantNamespace });
   return items
@@ -157,7 +157,7 @@ describeOnCluster(import.meta.filename)("on a cluster, rarely,", () => {
   );
 
   test(
-    "the API server is away for a minute: the guest runs on, and what is said of it was and stays right",
+    "the API server is down for a minute: the guest keeps running, and its status stays correct",
     async () => {
       const before = await platform.waitUntilReady(guest);
       await platform.lab.stopApiServer();
@@ -167,7 +167,7 @@ describeOnCluster(import.meta.filename)("on a cluster, rarely,", () => {
       }
       await platform.lab.startApiServer();
       say("the API server is back after a minute");
-      // For as long as Kubernetes takes its nodes for lost, and then a while.
+      // Somewhat longer than Kubernetes considers its nodes NotReady.
       const calmMs = performance.now() + 75_000;
       while (performance.now() < calmMs) {
         const now = await platform.readProtectedVm(guest);
@@ -209,7 +209,7 @@ describeOnCluster(import.meta.filename)("on a cluster, rarely,", () => {
   testNothingLost(() => witness);
 
   test(
-    "both nodes of a pair lose power: the guest boots anew on one side only, and that is said",
+    "both nodes of a pair lose power: the guest reboots on one side only, and that is reported",
     async () => {
       const { primary, standby } = await witness.readScene();
       const earlier = await listEvents(platform);

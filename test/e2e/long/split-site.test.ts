@@ -1,7 +1,7 @@
 /**
- * Two sites at a distance of 5, 10 and 20 ms, made by a process between the networks, and two quorum computers at a third place. What
- * a client sees of the loss of a site and of the line between them: nothing; what is flagged and refused; how the record goes to the
- * other quorum and back; both sites starting from cold; and a person who decides what nobody else may.
+ * Split-site tests: two sites with an emulated latency of 5, 10 and 20 ms, and two quorum hosts at a witness site.
+ * Covers the loss of a site or the WAN link (unnoticed by clients), warnings and refusals, moving the record between
+ * the quorums, a cold start of both sites, and a manual override.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -36,7 +36,7 @@ const boundMs = 15;
 const root = join(import.meta.dirname, "../../..");
 const placement = { splitSitePairRef: { name: "campus" } };
 
-/** A quorum with a file on a computer of its own; it can be switched off and on. */
+/** A file-backed quorum on its own host, which can be stopped and started. */
 class QuorumComputer {
   readonly #files: { readonly directory: string; readonly namespace: string; readonly address: string };
   #process: ChildProcess | undefined;
@@ -130,7 +130,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
   const saysOf = (status: SplitSitePairStatus, type: string): string | undefined =>
     status.conditions?.find((condition) => condition.type === type)?.status;
 
-  /** Which quorum both sides' engines go by. */
+  /** The active quorum, according to both engines. */
   const isInForce = (pair: GuestPair, seat: string): boolean => {
     const sides = (pair.status?.sides ?? []).filter(
       ({ quorums: seen }) => seen?.some((one) => one.inForce && one.seat === seat) === true,
@@ -170,7 +170,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
     } as KubeObject);
     witness = await ClusterWitness.start(platform, { name: guest, kind: "busybox", address, placement });
     const ref = { kind: kindOf("twinrun.dev/v1alpha1", "ProtectedVM"), namespace: tenantNamespace, name: guest };
-    // What is done here to each host in an hour is more than a host that can be relied on goes through.
+    // These tests inject more faults per hour than a healthy host would have.
     await platform.cluster.patch(ref, { spec: { failover: { isolateAfterFaults: 16 } } });
   }, setUpMsMax);
 
@@ -203,7 +203,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
   );
 
   test.each([5, 10, 20])(
-    "%i ms apart: the line is cut, and a site is lost",
+    "%i ms apart: the WAN link is cut, and a site is lost",
     async (distanceMs) => {
       await platform.lab.network.setDistance("node-b", distanceMs);
       const { roundTripMs, links } = await until(
@@ -273,7 +273,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
   );
 
   test(
-    "without any quorum the pair goes on, and nothing is lost",
+    "without any quorum the pair keeps running, and nothing is lost",
     async () => {
       quorums.forEach((quorum) => {
         quorum.stop();
@@ -321,7 +321,7 @@ describeOnCluster(import.meta.filename)("two sites", () => {
     forceOwner(platform, guest, node, "the other site burnt down");
 
   test(
-    "a site is lost for good with the only good copy: a person makes the other one the owner, and that is recorded",
+    "a site is lost for good with the only good copy: a user makes the other one the owner, and that is recorded",
     async () => {
       const { primary, standby } = await witness.readScene();
       await platform.lab.powerOff(standby);

@@ -1,7 +1,6 @@
 /**
- * What users do to a guest, and what its clients see of it: nothing, or what was asked for. A VirtualMachine that is there is
- * adopted, and given back; a guest is paused and resumed, told to shut down by KubeVirt on one of its sides, applied again and
- * edited.
+ * User operations on a guest, whose clients see only the requested effect. An existing VirtualMachine is adopted and
+ * released. A guest is paused, resumed, shut down by KubeVirt on one side, reapplied and edited.
  */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { readSideMark } from "../../../src/api/guest-names.ts";
@@ -17,7 +16,7 @@ import { type Platform, sharePlatform, systemNamespace, tenantNamespace } from "
 import { describeOnCluster, faultMsMax, say, setUpMsMax, ClusterWitness } from "../witness.ts";
 
 const graceSeconds = 30;
-/** What is looked at here is not how fast a fault is noticed; on a machine with other things to do there must be none. */
+/** Detection time is not tested here, and a busy host must not cause a false fault. */
 const detectionTimeoutMs = 5_000;
 
 const kinds = {
@@ -46,13 +45,13 @@ describeOnCluster(import.meta.filename)("users", () => {
   async function waitUntil<T>(what: string, look: () => Promise<T | undefined | false>): Promise<T> {
     const deadlineMs = Date.now() + faultMsMax / 3;
     for (;;) {
-      // An API server that is slow just now is asked again.
+      // Retry if the API server is slow.
       const seen = await look().catch(() => undefined);
       if (seen !== undefined && seen !== false) {
         return seen;
       }
       if (Date.now() > deadlineMs) {
-        throw new Error(`waited in vain until ${what}`);
+        throw new Error(`timed out waiting until ${what}`);
       }
       await sleep(100);
     }
@@ -89,7 +88,7 @@ describeOnCluster(import.meta.filename)("users", () => {
     }
   }
 
-  /** What is anywhere of a guest of Twinrun's. */
+  /** Lists the objects of Twinrun's guests in all namespaces. */
   async function listTraces(): Promise<readonly string[]> {
     const traces: string[] = [];
     for (const kind of [kinds.vmi, kinds.pair, kinds.claim, kinds.dataVolume, kinds.secret]) {
@@ -159,7 +158,7 @@ describeOnCluster(import.meta.filename)("users", () => {
     );
 
     test(
-      "when the ProtectedVM is deleted it goes on without a restart, and nothing of Twinrun is left",
+      "when the ProtectedVM is deleted it continues without a restart, and nothing of Twinrun is left",
       async () => {
         await platform.waitUntilReady(machine, faultMsMax / 3);
         const before = client.repliesCount;
@@ -217,7 +216,7 @@ describeOnCluster(import.meta.filename)("users", () => {
     let client: ClusterWitness;
 
     test(
-      "Argo CD sees it being made, and healthy",
+      "Argo CD sees it progressing, then healthy",
       async () => {
         await platform.apply(manifest);
         await expectHealth(guest, "Progressing");
@@ -231,7 +230,7 @@ describeOnCluster(import.meta.filename)("users", () => {
     );
 
     test(
-      "what is applied once more changes nothing",
+      "reapplying it changes nothing",
       async () => {
         const before = await readDefinitions();
         for (const manager of ["e2e", "argocd-controller"]) {
@@ -243,7 +242,7 @@ describeOnCluster(import.meta.filename)("users", () => {
       faultMsMax,
     );
 
-    /** Everything of the guest but what is reported of it. */
+    /** All of the guest's objects, without their status. */
     async function readDefinitions(): Promise<unknown> {
       const seen = [];
       for (const kind of [kinds.protectedVm, kinds.vmi, kinds.pair, kinds.claim, kinds.dataVolume]) {
@@ -257,7 +256,7 @@ describeOnCluster(import.meta.filename)("users", () => {
     }
 
     test(
-      "what somebody edits is put back",
+      "manual edits are reverted",
       async () => {
         await platform.waitUntilReady(guest);
         const volumes = await platform.cluster.list<KubeObject>(kinds.dataVolume, {
@@ -290,7 +289,7 @@ describeOnCluster(import.meta.filename)("users", () => {
     }
 
     test(
-      "while it is paused it stands still where it is, and goes on",
+      "it stays on its node while paused, and resumes",
       async () => {
         const before = await platform.waitUntilReady(guest);
         const primary = present(before.status?.primary, "a primary");
@@ -305,7 +304,7 @@ describeOnCluster(import.meta.filename)("users", () => {
     );
 
     test(
-      "one that KubeVirt resumes by itself, since somebody has, changes sides unharmed",
+      "it switches over safely although KubeVirt resumes it automatically after a user's unpause",
       async () => {
         const { standby } = await readSides(guest);
         await request(guest, requestAnnotations.switchoverTo, standby.node);
@@ -343,7 +342,7 @@ describeOnCluster(import.meta.filename)("users", () => {
     }
 
     test(
-      "when KubeVirt shuts down the side that runs it, it goes on at the other",
+      "it fails over when KubeVirt shuts down the primary",
       async () => {
         const { primary, standby } = await readSides(guest);
         await expectAgent(primary);
@@ -356,7 +355,7 @@ describeOnCluster(import.meta.filename)("users", () => {
     );
 
     test(
-      "no reply was lost, duplicated or reordered; deleted, it goes with all that was made for it",
+      "no reply was lost, duplicated or reordered; deleting it removes all its objects",
       async () => {
         await client.expectNothingLost();
         await platform.cluster.remove(refOf(kinds.protectedVm, guest));

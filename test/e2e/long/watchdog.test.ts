@@ -1,6 +1,7 @@
 /**
- * The chart's watchdog with real agents and the real operator, and a real Alertmanager outside the cluster. Each test goes on
- * where the one before has ended. test/integration/long/watchdog.test.ts has the failures of the watchdog's own parts.
+ * The chart's watchdog with real agents, the real operator, and a real Alertmanager outside the cluster. Each test
+ * continues from the state of the previous one. test/integration/long/watchdog.test.ts covers failures of the
+ * watchdog's own components.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -21,11 +22,11 @@ import { buildDatabase, database, MonitoredShop, objectiveOf } from "../monitore
 import { chartValues, type Platform, startPlatform, tenantNamespace } from "../platform.ts";
 import { describeOnCluster, faultMsMax, say, setUpMsMax } from "../witness.ts";
 
-/** Longer than the watchdog needs to miss a node and to say so. */
+/** Longer than the watchdog needs to detect and report a lost node. */
 const QUIET_MS = 40_000;
-/** Without a shop only the probe asks the database, and a crowded disk makes that wait for less than half a second. */
+/** Without a shop only the probe queries the database, and a saturated disk delays it by less than half a second. */
 const OBJECTIVE_MS = 300;
-/** The database keeps to the other two. */
+/** The database runs on the other two. */
 const WATCHDOG_NODE = "node-c";
 
 let directory: string;
@@ -48,11 +49,11 @@ async function installChart(installed: Platform): Promise<void> {
   await installed.installChart({ ...chartValues("lease"), watchdog }, say);
 }
 
-/** All that the person has got, without the test message, which ends by itself. */
+/** All received notifications except the test alert, which resolves by itself. */
 const listNotices = (): readonly ReceivedNotice[] =>
   person.posts.map(parseNotice).filter(({ head }) => !head.includes("TwinrunTest"));
 
-/** Resolves with the notices that have come since `sinceMs`, once one of them has this head. */
+/** Resolves with the notifications received since `sinceMs`, once one of them has this heading. */
 async function waitForNotices(head: string, sinceMs: number): Promise<readonly ReceivedNotice[]> {
   const listSince = (): readonly ReceivedNotice[] => listNotices().filter(({ atMs }) => atMs >= sinceMs);
   const found = await waitToSee(head, () => listSince().find((notice) => notice.head === head), faultMsMax / 2);
