@@ -1,4 +1,4 @@
-/** Pairs that cannot be protected as they are configured: the guest serves, and the status says what is wrong and what to do. */
+/** Misconfigured pairs: the guest runs unprotected, and the status reports the problem and the fix. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { readFileSync, truncateSync } from "node:fs";
 import { join } from "node:path";

@@ -17,9 +17,9 @@ const withPair = sharePair({});
 type WrongCertificate = {
   readonly name: string;
   readonly issue: (lab: Lab) => Promise<TlsFiles>;
-  /** What the agent on A names as the problem of its links to B. */
+  /** The problem that the agent on A reports for its links to B. */
   readonly linkOfA: RegExp;
-  /** What the engine on B names in its condition. */
+  /** The problem in the condition of the engine on B. */
   readonly namedByB: readonly string[];
 };
 
@@ -42,7 +42,7 @@ test.each<WrongCertificate>([
     namedByB: ["node-host-b.crt", "twinrun://node/host-x"],
   },
 ])(
-  "a standby with a certificate of $name is refused, and taken with the right one",
+  "a standby with a certificate of $name is refused, and accepted with the right one",
   ({ issue, linkOfA, namedByB }) =>
     withPair((pair) =>
       expectUnnoticed(pair, async (witnesses) => {
@@ -73,7 +73,7 @@ function keepAside({ certPath, keyPath }: KeyPair): KeyPair {
   return aside;
 }
 
-/** As a tool would that renews it: by rename, the key first. */
+/** Replaces it as a renewal tool would: by rename, the key first. */
 function replaceCertificate(target: KeyPair, by: KeyPair): void {
   for (const part of ["keyPath", "certPath"] as const) {
     copyFileSync(by[part], `${target[part]}.new`);

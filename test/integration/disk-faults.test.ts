@@ -1,4 +1,4 @@
-/** Disks that fail under the primary and under the standby: clients see nothing, people see which disk and what to do. */
+/** Disk faults on the primary and the standby: clients see nothing, and users see the failed disk and the fix. */
 import { describe, expect, test, jest } from "@jest/globals";
 import { type GuestView, type Problem } from "../lab/cluster.ts";
 import { guestPorts } from "../lab/guests.ts";
@@ -24,7 +24,7 @@ async function waitForDisks({ cluster }: Story, reason: string): Promise<void> {
   );
 }
 
-/** Makes the guest read what no cache of its has. */
+/** Makes the guest read uncached sectors. */
 function readDisk({ lab, guest }: Story): Promise<string> {
   const script = `exec 3<>/dev/tcp/${guest.address}/${guestPorts.sectors}; echo 'vda 0 8' >&3; wc -c <&3`;
   return lab.execute("c", ["bash", "-c", script]);
@@ -32,7 +32,7 @@ function readDisk({ lab, guest }: Story): Promise<string> {
 
 describe("the primary's disk", () => {
   test.each(["write", "read"] as const)(
-    "[primary-disk-fails] fails a %s: the standby goes on from the last epoch, and the guest has seen nothing",
+    "[primary-disk-fails] fails a %s: the standby resumes from the last epoch, and the guest has seen nothing",
     (operation) =>
       withPair(async (pair) => {
         const { cluster, guest, disks, witnesses, primary, standby } = pair;
@@ -49,7 +49,7 @@ describe("the primary's disk", () => {
       }),
   );
 
-  test("[primary-disk-hangs] hangs: the guest goes on at the other side instead of waiting with it", () =>
+  test("[primary-disk-hangs] hangs: the guest fails over instead of waiting", () =>
     withPair(async (pair) => {
       const { cluster, guest, disks, witnesses, primary, standby } = pair;
       disks[primary].freeze();
@@ -60,7 +60,7 @@ describe("the primary's disk", () => {
       await waitForDisks(pair, "Healthy");
     }));
 
-  test("[primary-disk-slow] becomes slow: that is said before it holds anybody up, and not any more when it is well", () =>
+  test("[primary-disk-slow] becomes slow: that is reported before it blocks clients, and cleared on recovery", () =>
     withPair(async (pair) => {
       const { cluster, guest, disks, primary } = pair;
       await disks[primary].slowDown(2);
@@ -72,7 +72,7 @@ describe("the primary's disk", () => {
 });
 
 describe("the standby's disk", () => {
-  test("[standby-disk-fails] fails: the guest is served on without it, and is protected again when it works", () =>
+  test("[standby-disk-fails] fails: the guest continues without it, and is protected again when it works", () =>
     withPair(async (pair) => {
       const { cluster, guest, disks, witnesses, primary, standby } = pair;
       await disks[standby].fail("write", "EIO");
@@ -85,7 +85,7 @@ describe("the standby's disk", () => {
       expect(await cluster.waitUntilProtected(patienceMs)).toMatchObject([{ primary }]);
     }));
 
-  test("[standby-disk-hangs] hangs: the guest is served on without it", () =>
+  test("[standby-disk-hangs] hangs: the guest continues without it", () =>
     withPair(async (pair) => {
       const { cluster, disks, witnesses, standby } = pair;
       disks[standby].freeze();
@@ -96,7 +96,7 @@ describe("the standby's disk", () => {
     }));
 });
 
-test("[both-disks-fail] both disks fail, the primary's volume is full: the guest stands still, says so, and goes on by itself when there is room", () =>
+test("[both-disks-fail] both disks fail, the primary's volume is full: the guest is reported as paused, and resumes when there is space", () =>
   withPair(async (pair) => {
     const { cluster, guest, disks, witnesses, primary, standby } = pair;
     await disks[standby].fail("write", "EIO");
@@ -106,7 +106,7 @@ test("[both-disks-fail] both disks fail, the primary's volume is full: the guest
     const isFull: Problem = { type: "InSync", names: ["disk0", "No space left on device"] };
     await cluster.waitForProblem(primary, guest.name, isFull, patienceMs);
     const repliesWhenFull = await countLastReplies(witnesses);
-    // An engine that starts over finds it as it is: the guest must not be booted anew.
+    // A restarted engine must attach to the paused guest without rebooting it.
     await cluster.killEngine(primary, guest.name);
     await cluster.waitForProblem(primary, guest.name, isFull, patienceMs);
     expect(countReplies(witnesses)).toBe(repliesWhenFull);

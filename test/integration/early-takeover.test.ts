@@ -1,4 +1,4 @@
-/** The primary dies while its guest still boots: the boot goes on where it was, on the other host. */
+/** The primary dies while its guest still boots: the boot continues on the other host. */
 import { expect, test } from "@jest/globals";
 import { createCluster } from "../lab/cluster.ts";
 import { letBootGoOn } from "../lab/guest-acts.ts";

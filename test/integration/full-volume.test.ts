@@ -1,4 +1,4 @@
-/** The standby's volume is full: the guest serves on without it, and is protected again when there is room. */
+/** The standby's volume is full: the guest continues without it, and is protected again when there is space. */
 import { expect, test } from "@jest/globals";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -34,7 +34,7 @@ test(
       const refused = await cluster.waitForProblem("a", guest.name, problem, patienceMs / 4);
       expect(refused).toMatchObject({ primary: "a", isProtected: false });
       await cluster.waitForProblem("b", guest.name, problem, patienceMs / 4);
-      // As often as it is tried now, the standby does not claim what it has not on its disk.
+      // However often the resync is retried, the standby must not acknowledge data that is not on its disk.
       const fullSinceMs = Date.now();
       await sleep(8000);
       await waitForReplies(witnesses, 100, patienceMs / 4);

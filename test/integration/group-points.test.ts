@@ -1,6 +1,7 @@
 /**
- * Recovery points of two guests in a group, some with frozen file systems. A client writes to one guest, waits for its answer, and
- * writes the same to the other one: no point of the second may know what the first one's of that instant does not.
+ * Recovery points of a group of two guests, some with frozen file systems. A client writes to the first guest, waits
+ * for the response, and writes the same to the second. No point of the second may be ahead of the first's point of that
+ * instant.
  */
 import { expect, test } from "@jest/globals";
 import { type ChildProcess } from "node:child_process";
@@ -22,7 +23,7 @@ import { pairHosts, placeGuest, type PlacedGuest } from "../lab/placement.ts";
 
 const patienceMs = 900_000;
 const stepMs = 300_000;
-/** A courier tries again after ten minutes, and the next one at once. */
+/** A courier retries after ten minutes, but a restarted one at once. */
 const retryMs = 30_000;
 const group = "shop";
 
@@ -59,7 +60,7 @@ test(
       expect(readFileSync(copy).includes("unsaved-words")).toBe(true);
       expect(await askGuest(lab, first, "write saved-words", stepMs)).toBe("saved-words");
 
-      // Frozen at the side that is lost: its next one is the only one that could thaw it.
+      // The guest was frozen by the lost side, so only the new primary can thaw it.
       expect(await askAgent(agentChannelOf(first.specs.a), "guest-fsfreeze-freeze", stepMs)).toEqual({ return: 1 });
       await cluster.waitUntilProtected(stepMs);
       await cluster.killQemu("a", first.name);
@@ -77,7 +78,7 @@ function startClient(lab: Lab, first: PlacedGuest, second: PlacedGuest): ChildPr
   return lab.spawn("c", command, { stdio: ["ignore", "inherit", "inherit", "ipc"] });
 }
 
-/** Of several instants, which may take a while: on a busy machine guests are cut singly now and then. */
+/** Checks several instants. This may take a while, because on a busy host guests are sometimes cut separately. */
 async function expectOneInstant(vault: FarVault, first: PlacedGuest, second: PlacedGuest): Promise<void> {
   const deadlineMs = Date.now() + stepMs;
   let compared = 0;
@@ -130,7 +131,7 @@ async function readPoints(vault: FarVault, { name }: PlacedGuest): Promise<reado
   return known?.points ?? [];
 }
 
-/** What the client had got to, by the instants that the guest has in common with its group. */
+/** The client's last number at each instant that the guest shares with its group. */
 async function readNumbers(vault: FarVault, guest: PlacedGuest): Promise<ReadonlyMap<string, number>> {
   if ((await readPoints(vault, guest)).length === 0) {
     return new Map();

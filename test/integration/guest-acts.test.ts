@@ -1,4 +1,4 @@
-/** What a guest does to itself while it is protected: it starts anew, its kernel panics, it switches itself off. */
+/** Guest-initiated events under protection: reboot, kernel panic and power-off. */
 import { expect, test } from "@jest/globals";
 import { tellGuest } from "../lab/guest-acts.ts";
 import { countBoots, expectEnd, expectUnnoticed, patienceMs, waitForBoots, waitUntilOn } from "./guest-story.ts";
@@ -32,7 +32,7 @@ test(
 );
 
 test(
-  "a guest that switches itself off ends on both sides, and on none starts again",
+  "a guest that powers off stops on both sides and is not restarted",
   async () => {
     await withPair(
       async (story) => {

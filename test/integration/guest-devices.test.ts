@@ -1,4 +1,4 @@
-/** What devices of a guest are after a takeover, and what comes of changing them while it is protected. */
+/** Device state after a takeover, and device changes under protection. */
 import { expect, test } from "@jest/globals";
 import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -30,7 +30,7 @@ const withClients = (body: (pair: Pair) => Promise<void>): Promise<void> =>
   withPair((pair) => expectUnnoticed(pair, () => body(pair), { thinkMs: 200 }));
 
 test(
-  "display, balloon and frozen file systems are after a takeover what they were before; its disks are not resized",
+  "display, balloon and frozen file systems survive a takeover; disks cannot be resized",
   async () => {
     await withClients(async (story) => {
       const { cluster, guest, primary, standby } = story;
@@ -48,7 +48,7 @@ test(
       expect(await ask(story, "write before")).toBe("before");
       expect(await agent(primary, "guest-fsfreeze-freeze")).toEqual({ return: 1 });
       await expectNoResize(story);
-      // What the agent says is not held back until the standby has it; what comes over the network is.
+      // Unlike network output, the guest agent's responses are not buffered until the standby acknowledges them.
       expect(await ask(story, "devices")).toBe("vda vdb vdc eth0 4");
       await cluster.waitUntilProtected(patienceMs);
 
@@ -68,7 +68,7 @@ test(
 );
 
 test(
-  "a disk that is plugged into one side past all refusals is gone again: the guest goes on at the other side without it",
+  "a disk hotplugged into one side despite the policies is dropped: the guest fails over without it",
   async () => {
     await withClients(async (story) => {
       const { primary, standby } = story;

@@ -1,4 +1,4 @@
-/** Who may let a guest go on: a person one that a person paused, the engine one that has to stand still, and nobody else. */
+/** Ownership of a pause: only a user resumes a user's pause, and only the engine resumes its own. */
 import { expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expectUnnoticed, patienceMs, tellOfGuest, withMonitor } from "./guest-story.ts";
@@ -6,7 +6,7 @@ import { expectUnnoticed, patienceMs, tellOfGuest, withMonitor } from "./guest-s
 const guest = { options: { secondMonitor: true }, mode: "HighAvailability" } as const;
 
 test(
-  "a person's pause is shown and is the person's to end; a guest whose other side may boot stands still, whoever resumes it",
+  "a user's pause is reported and ended by the user; a guest whose other side may boot cannot be resumed",
   () =>
     tellOfGuest(guest, async (story) => {
       const { cluster } = story;

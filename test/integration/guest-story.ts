@@ -1,4 +1,4 @@
-/** Stories about one guest on two hosts: how they begin and end, and what they do at its monitor. */
+/** Setup, teardown and monitor helpers for scenarios with one guest on two hosts. */
 import { expect } from "@jest/globals";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -33,7 +33,7 @@ export type StoryGuest = Partial<GuestRequest> &
     readonly prepare?: (story: Story) => Promise<void> | void;
   };
 
-/** Told while the guest is protected, on A. */
+/** Runs the scenario once the guest is protected on A. */
 export async function tellOfGuest(
   { mode = "FaultTolerant", installation, failover = {}, uplinks = [], prepare, ...request }: StoryGuest,
   story: (story: Story) => Promise<void>,
@@ -57,7 +57,7 @@ export async function tellOfGuest(
   });
 }
 
-/** The same, with clients that notice nothing from its beginning to its end. */
+/** The same, with clients that must notice nothing throughout. */
 export function tellToClients(guest: StoryGuest, story: (story: Story) => Promise<void>): Promise<void> {
   return tellOfGuest(guest, (told) => expectUnnoticed(told, () => story(told)));
 }
@@ -99,7 +99,7 @@ export async function waitUntilOn(story: Story, host: PairHost): Promise<void> {
 
 export const waitUntilOnB = (story: Story): Promise<void> => waitUntilOn(story, "b");
 
-/** As libvirt, or a person past it, has one. */
+/** Opens a second QMP monitor, like that of libvirt or of a user who bypasses it. */
 export async function withMonitor<Result>(
   { guest }: Story,
   host: PairHost,
@@ -115,7 +115,7 @@ export async function withMonitor<Result>(
 
 export async function pressPowerButton(guest: PlacedGuest, host: PairHost): Promise<void> {
   const monitor = await QmpClient.connect(secondMonitorOf(guest.specs[host]));
-  // Where a standby goes on this QEMU is ended at once, which may be before it has answered.
+  // If a standby takes over, this QEMU is killed at once, possibly before it responds.
   await monitor.execute("system_powerdown", {}).catch((error: unknown) => {
     if (!(error instanceof QmpFailure) || error.detail.code !== "QmpClosed") {
       throw error;
@@ -148,7 +148,7 @@ export async function plugDisk({ guest }: Story, monitor: QmpClient): Promise<vo
   expect(said).toBe("");
 }
 
-/** Both sides' serial lines together: a guest goes on writing where it goes on. */
+/** Counts in the serial logs of both sides, because the output follows the guest. */
 export const countBoots = ({ specs }: PlacedGuest): number =>
   pairHosts
     .map((host) => specs[host].serialLog)
@@ -166,10 +166,10 @@ export async function waitForBoots(guest: PlacedGuest, count: number): Promise<v
   expect(countBoots(guest)).toBe(count);
 }
 
-/** The guest has ended by itself: on both sides, and on none does it start again. */
+/** Expects that the guest has shut down on both sides and is not restarted. */
 export async function expectEnd({ cluster, guest }: Story, bootsCount = 1): Promise<void> {
   const [view] = await cluster.waitFor(
-    "both sides rest",
+    "both sides have stopped",
     ([now]) => pairHosts.every((host) => now?.sides[host]?.supervision === "ended"),
     patienceMs,
   );

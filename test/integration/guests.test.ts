@@ -20,7 +20,7 @@ type Variety = {
   readonly name: string;
   readonly request?: Partial<GuestRequest>;
   readonly options?: Partial<ClusterOptions>;
-  /** What must hold in the end besides. */
+  /** An additional final check. */
   readonly check?: (guest: PlacedGuest) => void;
 };
 
@@ -33,7 +33,7 @@ const varieties: readonly Variety[] = [
   { name: "full comparison as its tracker", options: { tracker: "comparison" } },
   {
     name: "UEFI and its variables",
-    // OVMF falls over in less memory.
+    // OVMF crashes with less memory.
     request: { firmware: present(firmware[0], "OVMF"), options: { memoryMiB: 256 } },
     check: expectSameVariables,
   },

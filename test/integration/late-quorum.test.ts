@@ -1,7 +1,7 @@
 /**
- * No quorum from the start: nobody knows where the guest belongs, so it runs nowhere until the quorum says so. No quorum later: a
- * pair goes on, whatever is asked of it: it is not handed over, for nobody could say when that is done, and another mode or a full
- * copy waits until the quorum is back.
+ * Quorum outages. Without a quorum at the start the owner is unknown, so the guest does not run until the quorum
+ * responds. During a later outage the pair keeps running. No switchover happens, because it could not be confirmed, and
+ * a mode change or full copy waits for the quorum.
  */
 import { expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -16,7 +16,7 @@ import { readResyncs } from "../lab/resyncs.ts";
 const patienceMs = 300_000;
 
 test(
-  "[quorum-late] without a quorum the guest waits, and with the quorum it starts once and is protected; without it again it goes on where it is",
+  "[quorum-late] without a quorum the guest waits, and with the quorum it starts once and is protected; without it again it continues where it is",
   async () => {
     await withLab({}, async (lab) => {
       const image = await provideImage("busybox", () => undefined);
@@ -55,7 +55,7 @@ test(
       const before = readResyncs(lab, "a").length;
       cluster.reassign(guest.name, { checkpoint: {}, fullResync: "once" });
       cluster.setMode("HighAvailability", guest.name);
-      await sleep(4000); // A guest whose output is held for two seconds stands still.
+      await sleep(4000); // A guest whose output is buffered for two seconds is paused.
       expect(await cluster.readGuest(guest.name)).toMatchObject({ sides: { a: { report: { state: "protected" } } } });
       await waitForReplies(witnesses, 20, patienceMs / 4);
       cluster.startQuorum();

@@ -1,6 +1,6 @@
 /**
- * A guest whose QEMUs are in pods, followed from its GuestPair to its release: agents that find and wait for QEMU, engines that
- * ask it for its disks and meet it in a directory of its pod, reports in the pair's status.
+ * Lifecycle of a guest whose QEMUs are in pods, from its GuestPair to its release. Agents discover QEMU, engines query
+ * its disks and connect through a directory of its pod, and reports appear in the pair's status.
  */
 import { expect, test } from "@jest/globals";
 import { PLANNED } from "../../src/cluster/core/faults/takeover-track.ts";
@@ -58,21 +58,21 @@ if (remedy !== undefined) {
         expect(cluster.podOf("a").pid).not.toBe(killed.pid);
         expect((await expectFigures(lab, guest, "b")).primary.instance).not.toBe(waited.instance);
 
-        // A planned change of sides, as the operator wishes it.
+        // A switchover requested by the operator.
         await cluster.patchPair({ spec: { roles: { term: 3, primary: "host-a" } } });
         const back = await cluster.waitUntilProtected("a", patienceMs / 4);
         expect(back.a).toMatchObject({ term: 3, lastTakeover: { cause: PLANNED } });
 
-        // A failover that somebody asks for, once.
+        // A requested failover happens once.
         await cluster.patchPair({ metadata: { annotations: { "twinrun.dev/failover-from": "host-a" } } });
         await cluster.waitUntilProtected("b", patienceMs / 4);
         await cluster.patchPair({ metadata: { annotations: { "twinrun.dev/failover-from": null } } });
 
-        // An agent that starts anew finds its QEMU again.
+        // A restarted agent finds its QEMU again.
         cluster.agents.b.kill();
         await cluster.waitUntilWhole(Date.now(), patienceMs / 4);
 
-        // That of the standby is replaced in order: the pod that waits there will do.
+        // The standby's agent is replaced gracefully, and the waiting pod is reused.
         const standby = (await cluster.readPair()).a?.role === "standby" ? "a" : "b";
         const primary = otherHost(standby);
         const waiting = cluster.podOf(standby);

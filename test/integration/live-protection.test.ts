@@ -1,4 +1,4 @@
-/** Real agents and QEMUs migrate a guest from an ordinary pod into Twinrun's shape. The operator and libvirt are played. */
+/** Real agents and QEMUs migrate a guest from an ordinary pod into Twinrun's shape. The operator and libvirt are fakes. */
 import { expect, test } from "@jest/globals";
 import { findRemedy } from "../lab/kubernetes/programs.ts";
 import { findMemories } from "./migrated-memory.ts";
@@ -16,7 +16,7 @@ if (remedy !== undefined) {
       const { cluster } = story;
       const untouched = await story.readLeftovers();
 
-      // Only the guard can let the guest go on, because the agent stays away.
+      // Only the guard can resume the guest, because the agent stays down.
       await story.strikeAt("a", "preSwitchover", () => story.killAgent("a"));
       await story.hear();
       cluster.agents.a.start();

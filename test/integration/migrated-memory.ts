@@ -8,11 +8,11 @@ import { type MigrationStory } from "./migration-story.ts";
 const MIB = 2 ** 20;
 
 export type Memories = {
-  /** How many bytes lie between the first and the last one that differ, both included. For the fail point `received`. */
+  /** The number of bytes between the first and the last one that differ, both included. For the fail point `received`. */
   measureDifference(): number;
 };
 
-/** To be called before the switch, in which the source's QEMU does not answer. */
+/** To be called before the switch, in which the source's QEMU does not respond. */
 export async function findMemories(story: MigrationStory): Promise<Memories> {
   const { cluster } = story;
   const bytesCount = cluster.guest.specs.a.options.memoryMiB * MIB;

@@ -1,4 +1,4 @@
-/** What stories begin with in which a guest runs in an ordinary pod on host A, and is to be protected without a restart. */
+/** Setup for live protection scenarios, in which a guest starts in an ordinary pod on host A. */
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { isFrozen, listEnvironments } from "../../src/platform/linux/linux-process.ts";
@@ -41,7 +41,7 @@ export class MigrationStory {
     this.#witnesses = witnesses;
   }
 
-  /** Resolves when the guest's clients have got more answers. */
+  /** Resolves when the guest's clients have received more replies. */
   hear(): Promise<void> {
     return waitForReplies(this.#witnesses, 20, MIGRATION_PATIENCE_MS);
   }
@@ -50,10 +50,10 @@ export class MigrationStory {
     return this.source.execute("human-monitor-command", { "command-line": line });
   }
 
-  /** How many packets QEMUs have ever written to the guest's tap on `host`, and have read from it. */
+  /** Counts the packets that QEMUs have ever written to the guest's tap on `host`, and have read from it. */
   countPackets(host: PairHost): { readonly sentCount: number; readonly takenCount: number } {
     const { lab, guest } = this.cluster;
-    const { tap } = present(guest.specs[host].nics[0], "a card");
+    const { tap } = present(guest.specs[host].nics[0], "a NIC");
     const count = (name: string): number => Number(lab.run(host, ["cat", `/sys/class/net/${tap}/statistics/${name}`]));
     return { sentCount: count("rx_packets"), takenCount: count("tx_packets") };
   }
@@ -64,7 +64,6 @@ export class MigrationStory {
     await this.cluster.waitFor("the source is frozen", () => isFrozen(pid), MIGRATION_PATIENCE_MS);
   }
 
-  /** Orders a new attempt. */
   async order(more: object = {}): Promise<void> {
     this.#attempt += 1;
     const liveProtection = { attempt: String(this.#attempt), sourceNode: nodeName("a"), maxPauseMs };
@@ -72,7 +71,7 @@ export class MigrationStory {
     await (this.#attempt === 1 ? this.cluster.createPair(spec) : this.cluster.patchPair({ spec }));
   }
 
-  /** Orders a new attempt, and calls `strike` while the migrator of `host` waits at a fail point. */
+  /** Requests a new attempt, and calls `strike` while the migrator of `host` waits at a fail point. */
   async strikeAt(host: PairHost, point: string, strike: () => unknown): Promise<void> {
     const [halt, halted] = ["migration-halt", "migration-halted"].map((name) =>
       join(this.cluster.lab.runDirectory(host), name),
@@ -90,7 +89,7 @@ export class MigrationStory {
     rmSync(halt);
   }
 
-  /** Kills an agent, which stays away. Resolves when its migrator has ended too. */
+  /** Kills an agent, which stays down. Resolves when its migrator has ended too. */
   async killAgent(host: PairHost): Promise<void> {
     const { agents, lab, guest } = this.cluster;
     const mark = `TWINRUN_MIGRATOR=${join(lab.runDirectory(host), guest.name)}`;
@@ -99,7 +98,7 @@ export class MigrationStory {
     await this.cluster.waitFor(`the end of the migrator of ${host}`, isGone, MIGRATION_PATIENCE_MS);
   }
 
-  /** What the source reports in the end of the present attempt. */
+  /** Waits for the source's final report on the current attempt. */
   async readOutcome(): Promise<SideLiveProtection> {
     const { a } = await this.cluster.waitFor(
       `an outcome of attempt ${this.#attempt}`,
@@ -114,7 +113,7 @@ export class MigrationStory {
     return told?.attempt === String(this.#attempt) && hasOutcome(told);
   }
 
-  /** What a migrator may leave in the ordinary QEMU. */
+  /** Reads the state that a migrator could leave behind in the ordinary QEMU. */
   async readLeftovers(): Promise<object> {
     const nodes = await this.source.execute("query-named-block-nodes", {});
     const capabilities = await this.askSource("info migrate_capabilities");
@@ -128,9 +127,9 @@ export class MigrationStory {
 }
 
 export type MigrationSetting = {
-  /** `vhost` is of the ordinary QEMU alone. */
+  /** `vhost` applies only to the ordinary QEMU. */
   readonly options?: Partial<GuestOptions>;
-  /** Whether pods have the machine's own QEMU, and not the newest one here. */
+  /** Pods use the host's QEMU instead of the newest available build. */
   readonly hasOwnQemu?: boolean;
   readonly startPlane?: (lab: Lab) => Promise<PodPlane>;
 };

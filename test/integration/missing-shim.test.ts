@@ -1,4 +1,4 @@
-/** An agent that was not told of the shim: its guests run, the pair stays unprotected, and the status says which host it is. */
+/** An agent configured without the shim: its guests run unprotected, and the status names the host. */
 import { expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createCluster } from "../lab/cluster.ts";
@@ -33,7 +33,7 @@ test.each<{ readonly host: PairHost; readonly side: string }>([
       const verdict = sumVerdicts(await stopWitnesses(witnesses));
       expect(verdict).toMatchObject({ survived: 2, lost: 0, duplicated: 0, reordered: 0, broken: 0, wrong: 0 });
       expect(isFlawless(verdict)).toBe(true);
-      // It is the same QEMU and the same engine all the time, not one that is started again and again.
+      // Neither QEMU nor the engine is in a restart loop.
       const after = await cluster.readGuest(guest.name);
       expect(after).toMatchObject({ primary: "a", isProtected: false });
       for (const side of ["a", "b"] as const) {

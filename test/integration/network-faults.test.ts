@@ -17,7 +17,7 @@ const withPair = sharePair({
 });
 
 const links = ["replication1", "replication2"] as const;
-/** Heartbeats have gone and come back. */
+/** Heartbeats have completed a round trip. */
 const isWhole = ({ alive, rttMs }: LinkFigures): boolean => alive && rttMs !== null;
 
 test("[one-link-lost] a guest that loses one replication link after the other stays protected, and its host may die while one is cut", () =>
@@ -58,7 +58,7 @@ test("[uplink-lost] a guest whose clients cannot reach it any more moves to the 
         expect(cluster.listTransitions(guest.name, pulledAtMs).map(({ to }) => to)).toContain("handingOver");
         expect((await cluster.readGuest(guest.name)).primary).toBe(standby);
 
-        // It does not go where there is no cable either.
+        // It does not move to a host whose uplink is also down.
         lab.pullCable("guest", standby);
         await sleep(3000);
         expect((await cluster.readGuest(guest.name)).primary).toBe(standby);
@@ -69,7 +69,7 @@ test("[uplink-lost] a guest whose clients cannot reach it any more moves to the 
     ),
   ));
 
-// A new standby's pod has the guest's MAC address before its QEMU is there, and switches learn the wrong place from it.
+// A new standby's pod has the guest's MAC address before its QEMU is there, and switches learn the wrong port from it.
 test("[announce-while-waiting] a silent guest that waits for its standby gets its clients' packets back from the other host", () =>
   withPair(async (pair) => {
     const { lab, cluster, guest, primary, standby } = pair;
@@ -100,7 +100,7 @@ test("[announce-while-waiting] a silent guest that waits for its standby gets it
     expect(countBoots(guest)).toBe(1);
   }));
 
-/** Cuts it, and waits until both sides have given it up. */
+/** Cuts the link, and waits until both sides report it down. */
 async function loseLink(story: Story, network: (typeof links)[number]): Promise<void> {
   story.lab.cutLink(network);
   await waitForLinks(story, `${network} is given up`, (figures) =>
@@ -108,7 +108,7 @@ async function loseLink(story: Story, network: (typeof links)[number]): Promise<
   );
 }
 
-/** By the word of both sides. */
+/** Waits for the link states that both sides report. */
 async function waitForLinks(
   { cluster, guest }: Story,
   what: string,

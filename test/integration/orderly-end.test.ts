@@ -1,6 +1,6 @@
 /**
- * One side is ended in order, as KubeVirt does it: QEMU is told to end, or the guest to shut down. The standby goes on as after
- * kill -9, from a moment at which nobody had asked anything of the guest.
+ * Graceful termination of one side, as by KubeVirt: QEMU is terminated, or the guest is asked to shut down. The standby
+ * takes over as after kill -9, from a checkpoint before the request.
  */
 import { expect, test, jest } from "@jest/globals";
 import { waitForReplies } from "../lab/load.ts";
@@ -12,7 +12,7 @@ jest.setTimeout(3 * patienceMs);
 
 const withPair = sharePair({ options: { secondMonitor: true } });
 
-test("[qemu-terminated] a QEMU that is told to end loses its clients nothing", () =>
+test("[qemu-terminated] clients lose nothing when QEMU is terminated", () =>
   withPair((pair) =>
     expectUnnoticed(pair, async () => {
       const { cluster, guest, primary, standby } = pair;
@@ -22,14 +22,14 @@ test("[qemu-terminated] a QEMU that is told to end loses its clients nothing", (
     }),
   ));
 
-test("[power-button] a power button that is pressed on a protected guest loses its clients nothing; on one that is alone it shuts the guest down", () =>
+test("[power-button] the power button costs a protected guest's clients nothing, and shuts down an unprotected guest", () =>
   withPair(
     async (pair) => {
       const { cluster, guest, primary, standby } = pair;
       await expectUnnoticed(
         pair,
         async (witnesses) => {
-          // Several times: each meets another moment of a checkpoint.
+          // Repeated, to hit different phases of a checkpoint.
           for (const host of [primary, standby, primary, standby]) {
             await pressPowerButton(guest, host);
             await waitUntilOn(pair, otherHost(host));

@@ -1,4 +1,4 @@
-/** What stories about guests in pods begin and end with. */
+/** Setup and teardown for scenarios with guests in pods. */
 import { expect } from "@jest/globals";
 import { waitForGuest } from "../lab/guest-health.ts";
 import { isFlawless, stopWitnesses, sumVerdicts } from "../lab/load.ts";
@@ -6,13 +6,13 @@ import { type PodCluster } from "../lab/pod-cluster.ts";
 
 export type PodStory = {
   readonly cluster: PodCluster;
-  /** For the guest to be there, and to be protected. */
+  /** The timeout for the guest's boot, and for its protection. */
   readonly patienceMs: number;
-  /** From then on. */
+  /** Runs once the guest is protected. */
   readonly tell: () => Promise<void>;
 };
 
-/** Ends cluster and API server however the story does; where that is a failure everybody's last words are shown. */
+/** Runs the scenario and always stops the cluster and API server. On failure, prints the latest logs of all processes. */
 export async function tellOnPods({ cluster, patienceMs, tell }: PodStory): Promise<void> {
   try {
     await cluster.start();
@@ -29,7 +29,7 @@ export async function tellOnPods({ cluster, patienceMs, tell }: PodStory): Promi
   }
 }
 
-/** Of the two connections of each story; how many replies there were. */
+/** Checks the scenario's two connections, and returns the number of replies. */
 export async function expectFlawless(witnesses: Parameters<typeof stopWitnesses>[0]): Promise<number> {
   const verdict = sumVerdicts(await stopWitnesses(witnesses));
   expect(verdict).toMatchObject({ survived: 2, lost: 0, duplicated: 0, reordered: 0, broken: 0, wrong: 0 });

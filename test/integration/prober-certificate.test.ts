@@ -1,4 +1,4 @@
-/** Tenants can read the key of their prober, and Twinrun's authority has signed it. No server may do anything for that key. */
+/** Tenants can read the key of their prober, and Twinrun's CA has signed it. No server may do anything for that key. */
 import { globSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -101,7 +101,7 @@ test.each<[string, (log: Log) => Promise<number>]>([
       return port;
     },
   ],
-])("%s turns a prober away", async (_name, open) => {
+])("%s rejects a prober", async (_name, open) => {
   const lines: string[] = [];
   const note = (fields: { error?: Error }, message: string): void => void lines.push(fields.error?.message ?? message);
   const target = { host, port: await open({ ...silentLog, warn: note, debug: note }) };
@@ -112,7 +112,7 @@ test.each<[string, (log: Log) => Promise<number>]>([
   expect(lines.join("\n")).toContain(`twinrun://prober/${NAME}`);
 });
 
-/** The status of the answer, or "closed". */
+/** The status of the response, or "closed". */
 async function askAs(service: PeerService, port: number, path: string, body?: object): Promise<number | "closed"> {
   const options = { endpoint: { host, port }, credentials: of(service), timeoutMs: 20_000 };
   const client = keep(new KeptClient({ ...options, expected: { service: "node" } }));
@@ -126,7 +126,7 @@ async function askAs(service: PeerService, port: number, path: string, body?: ob
   );
 }
 
-test("a prober gets no figures of an agent, the operator or any other process, as a monitor does", async () => {
+test("unlike a monitor, a prober gets no metrics from an agent, the operator or any other process", async () => {
   const credentials = of("node");
   const facts = { isReady: true, writeMetrics: () => "0", readStatus: () => 0, readFigures: () => Promise.resolve(0) };
   const agent = await keep(new LocalEndpoint(facts as unknown as NodeControl, silentLog)).listenSecurely(
@@ -150,7 +150,7 @@ test("a prober gets no figures of an agent, the operator or any other process, a
   expect(await askAll("prober")).toEqual(routes.map(() => "closed"));
 });
 
-test("a prober can tell the watchdog nothing", async () => {
+test("a prober cannot report to the watchdog", async () => {
   const watchdog = { heard: () => undefined, heardMonitoring: () => undefined };
   const { port } = keep(await openWatchdogServer({ listen, credentials: of("node"), watchdog, log: silentLog }));
   const asked = [
@@ -161,7 +161,7 @@ test("a prober can tell the watchdog nothing", async () => {
   expect(await Promise.all(asked)).toEqual([204, 403, 403]);
 });
 
-test("no further server takes client certificates without being tried with a prober's", () => {
+test("every server that accepts client certificates is tested with a prober's", () => {
   const cwd = join(import.meta.dirname, "../../src");
   const servers = globSync("**/*.ts", { cwd }).filter(
     (path) =>
@@ -176,7 +176,7 @@ test("no further server takes client certificates without being tried with a pro
       "replication/engine/session/peer-links.ts",
       "platform/net/secure-listener.ts",
       "operator/operator-endpoint.ts",
-      // It trusts the authority of the API server's proxy, and not Twinrun's.
+      // It trusts the CA of the API server's proxy, and not Twinrun's.
       "operator/streams/stream-server.ts",
       // Its own test tries every kind of certificate.
       "monitoring/prober/prober-server.ts",

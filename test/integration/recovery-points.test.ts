@@ -1,7 +1,7 @@
 /**
- * Recovery points of a guest that works, taken from whichever side sends them: each holds every write that a client had an answer to
- * before its instant, over two disks and in the guest's order, and nothing from after it. Through the loss of the standby, a courier
- * that dies, a log that is full and a takeover.
+ * Recovery points of a guest under load, from whichever side sends them. Each has every write acknowledged before its
+ * instant, across two disks and in order, and nothing later. Covers a lost standby, a courier crash, a full log and a
+ * takeover.
  */
 import { expect, test } from "@jest/globals";
 import { type ChildProcess } from "node:child_process";
@@ -55,7 +55,7 @@ class PointWatch {
   }
 
   /**
-   * Takes and checks points until `count` have come from `host`. Use `either` while a standby comes back: it takes the duty over
+   * Takes and checks points until `count` have come from `host`. Use `either` while a standby comes back: it becomes the sender
    * with the next point, however soon that is.
    */
   async expectPoints(host: PairHost | "either", count: number): Promise<readonly TakenPoint[]> {
@@ -83,14 +83,14 @@ class PointWatch {
     return points;
   }
 
-  /** Of this side, sooner or later: on a busy machine a log may be full at any time. */
+  /** Expected from this side eventually: on a busy host a log may fill up at any time. */
   async expectPoint(host: PairHost, isWanted: (point: TakenPoint) => boolean): Promise<void> {
     for (let [point] = await this.expectPoints(host, 1); point !== undefined && !isWanted(point);) {
       [point] = await this.expectPoints(host, 1);
     }
   }
 
-  /** A sender that dies before it has told the other side of its newest point causes a comparison of whole disks. */
+  /** A sender that dies before it has notified the other side of its newest point causes a comparison of whole disks. */
   async waitUntilBothKnowNewest(): Promise<void> {
     const id = JSON.stringify(this.taker.vault.newestPoint);
     const knows = (host: PairHost): boolean =>
@@ -98,7 +98,7 @@ class PointWatch {
     await this.#cluster.waitFor(`both sides know ${id}`, () => pairHosts.every(knows), patienceMs / 4);
   }
 
-  /** Connects to the side that reports the duty to send points. */
+  /** Connects to the side that reports being the sender. */
   async connect(): Promise<PairHost | undefined> {
     const { sides } = await this.#cluster.readGuest(this.#guest.name);
     const sender = pairHosts.find((host) => sides[host]?.report?.recovery?.hasDuty === true);
@@ -139,7 +139,7 @@ class PointWatch {
     return held;
   }
 
-  /** The client is not asked any more. */
+  /** Stops polling the client. */
   close(): void {
     this.#client.removeAllListeners("exit");
     this.#client.disconnect();
@@ -149,7 +149,7 @@ class PointWatch {
 const hasLogOnly = ({ copiedCount }: TakenPoint): boolean => copiedCount === 0;
 
 test.each<{ readonly mode: AvailabilityMode }>([{ mode: "FaultTolerant" }, { mode: "HighAvailability" }])(
-  "[points-survive-faults] points of a guest in $mode hold what its clients were told, whatever happens to the pair",
+  "[points-survive-faults] points of a guest in $mode hold all acknowledged writes, whatever happens to the pair",
   async ({ mode }) => {
     await withLab({}, async (lab) => {
       const image = await provideImage("busybox", () => undefined);
@@ -172,7 +172,7 @@ test.each<{ readonly mode: AvailabilityMode }>([{ mode: "FaultTolerant" }, { mod
       expect(quiet.every(({ wasKnown }) => wasKnown)).toBe(true);
       await watch.expectPoint("b", hasLogOnly);
 
-      // A courier dies, with all of a point at the vault and no word of it.
+      // A courier dies after the vault has received a complete point, but before the confirmation.
       await watch.taker.takePoint({ diesWhen: "sent" });
       expect((await watch.expectPoints("b", 2)).every(({ wasKnown }) => wasKnown)).toBe(true);
 
@@ -194,7 +194,7 @@ test.each<{ readonly mode: AvailabilityMode }>([{ mode: "FaultTolerant" }, { mod
       expect((await watch.expectPoints("b", 2)).every(({ wasKnown }) => wasKnown)).toBe(true);
 
       if (mode === "FaultTolerant") {
-        // The guest goes on at the other side, where its first writes are seen by nobody but QEMU.
+        // The guest resumes on the other side, where only QEMU tracks its first writes.
         await watch.waitUntilBothKnowNewest();
         await cluster.killQemu("a", guest.name);
         await cluster.waitFor("the guest runs on B", ([view]) => view?.primary === "b", patienceMs / 4);

@@ -1,6 +1,6 @@
 /**
- * An agent is replaced, as in an upgrade, and its engines with it. QEMU outlives them: one that waits goes on waiting, and its next
- * engine needs no more than what the guest has changed meanwhile.
+ * Replacement of an agent and its engines, as in an upgrade. QEMU outlives them: a standby QEMU keeps waiting, and its
+ * next engine needs only the changes made meanwhile.
  */
 import { expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -36,7 +36,7 @@ async function findQemu({ cluster, guest }: Story, host: PairHost): Promise<Pick
 }
 
 test(
-  "the QEMU of a standby stays the same one, gets the difference after an orderly end and all after a crash, and takes over",
+  "a standby keeps its QEMU, resyncs incrementally after a graceful stop and fully after a crash, and takes over",
   async () => {
     await expectSurvival(async (story) => {
       const { lab, cluster, guest, primary, standby } = story;
@@ -55,7 +55,7 @@ test(
       expect(await findQemu(story, standby)).toEqual(waiting);
       expect(readResyncs(lab, primary).at(-1)).toMatchObject({ ram: "full", disks: "hashes" });
 
-      // The side that runs the guest: it goes on in the QEMU that has waited all the time.
+      // Now the primary: the guest resumes in the QEMU that has waited throughout.
       await cluster.agents[primary].stop();
       cluster.startAgent(primary);
       await waitUntilOn(story, standby);
@@ -112,7 +112,7 @@ async function succeed({ lab, cluster, guest }: Story, host: PairHost): Promise<
 }
 
 test.each(["FaultTolerant", "HighAvailability"] as const)(
-  "successors go on with the engines that they started ahead, and a guest in %s stays in its QEMUs",
+  "successors continue with the engines that they started ahead, and a guest in %s stays in its QEMUs",
   async (mode) => {
     await expectSurvival(
       async (story) => {
@@ -132,7 +132,7 @@ test.each(["FaultTolerant", "HighAvailability"] as const)(
             .slice(-2),
         ).toEqual(["delta", "hashes"]);
 
-        // Without a successor the guest is handed over, and goes on with what these engines have copied.
+        // Without a successor the guest is handed over, and continues with what these engines have copied.
         await cluster.agents[primary].stop();
         cluster.startAgent(primary);
         await waitUntilOn(story, standby);

@@ -24,7 +24,7 @@ const withPair = sharePair({
 });
 
 test(
-  "a guest moves to another site without a loss, and returns by what has changed",
+  "a guest moves to another site without a loss, and fails back incrementally",
   async () => {
     await withPair(async ({ lab, cluster, guest }) => {
       orderPoints(lab, guest.name, { vault, objectiveSeconds: 8 });
@@ -53,7 +53,7 @@ test(
 );
 
 test(
-  "a guest goes on from a point with its memory, in a test and after the loss of its site",
+  "a guest resumes from a point with its memory, in a test and after the loss of its site",
   () =>
     withPair(
       async (pair) => {
@@ -99,7 +99,7 @@ test(
   patienceMs,
 );
 
-/** It is on the guest's disk when this resolves. Asks for as long as nobody listens. */
+/** Resolves when the number is on the guest's disk. Retries until the guest listens. */
 async function writeNumber(lab: Lab, { address }: PlacedGuest, host: "c" | "q", number: number): Promise<void> {
   const dial = `exec 3<>/dev/tcp/${address}/${guestPorts.synced} || exit 0; echo ${number} >&3; timeout 20 head -n 1 <&3`;
   for (let answer = ""; !answer.startsWith(`${number} `);) {

@@ -1,4 +1,4 @@
-/** What the agents of both sides have to answer to `GET /figures` about a protected guest whose clients are being served. */
+/** Assertions on both agents' responses to `GET /figures` for a protected guest under load. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "@jest/globals";
 import { type NodeStats, type SideStats } from "../../src/monitoring/api/node-stats.ts";
@@ -60,7 +60,7 @@ export async function expectRoundTrips({ lab, guest }: Story): Promise<void> {
   }
 }
 
-/** Gives the balloon of a guest a polling period, as libvirt does. Call it before anything else asks for figures. */
+/** Gives the balloon of a guest a polling period, as libvirt does. Call it before anything else requests stats. */
 export async function expectBalloonFigures(story: Story, primary: PairHost): Promise<void> {
   const path = "/machine/peripheral/balloon0";
   await withMonitor(story, primary, async (monitor) => {
@@ -96,10 +96,10 @@ async function waitForFigures(
     const node = await readAgentFigures(runDirectory, [guest]);
     const side = node?.guests[0];
     if (side !== undefined && holds(side)) {
-      return { node: present(node, "figures"), side };
+      return { node: present(node, "stats"), side };
     }
     if (Date.now() > deadlineMs) {
-      throw new Error(`the figures of ${runDirectory} are not as expected: ${JSON.stringify(node)}`);
+      throw new Error(`the stats of ${runDirectory} are not as expected: ${JSON.stringify(node)}`);
     }
     await sleep(200);
   }

@@ -1,4 +1,4 @@
-/** What the standby holds of its guest, byte for byte, before and after a takeover. */
+/** Byte-for-byte comparison of the standby's memory, before and after a takeover. */
 import { expect, test } from "@jest/globals";
 import { compareMemory } from "../lab/memory-comparison.ts";
 import { ask, patienceMs, type Story, tellToClients, waitUntilOnB } from "./guest-story.ts";
@@ -10,7 +10,7 @@ async function expectSameMemory({ cluster, guest }: Story): Promise<void> {
 }
 
 test(
-  "the standby's memory is the primary's, and the guest goes on with all of it",
+  "the standby's memory is the primary's, and the guest resumes with all of it",
   async () => {
     await tellToClients({ options: { vcpuCount: 2, secondMonitor: true } }, async (story) => {
       const remembered = await ask(story, "remember");

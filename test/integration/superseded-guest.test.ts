@@ -1,4 +1,4 @@
-/** A guest that was started at another site stands still on both sides of its old pair, and goes on when that is over. */
+/** A guest that was started at another site is paused on both sides of its old pair, and resumes when that run ends. */
 import { expect, test } from "@jest/globals";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-/** The program of the pod that fills a volume, against a real vault: what a courier has sent is what the guest finds. */
+/** The volume-filling pod's process against a real vault: the volume gets exactly the data that a courier sent. */
 import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { copyFileSync, mkdirSync, readFileSync, statSync } from "node:fs";
@@ -19,7 +19,7 @@ const diskBytes = 96 * MIB;
 const operator = { service: "operator", name: "twinrun" } as const;
 
 let bench: VaultBench;
-/** What the disk held at each of the points. */
+/** The disk's content at each point. */
 const disks: Buffer[] = [];
 
 beforeAll(async () => {
@@ -58,7 +58,7 @@ const fill = (path: string, point: number): ReturnType<typeof run> =>
     ...["--guest", "web", "--point", String(point), "--disk", "0", "--bytes", String(diskBytes)],
   ]);
 
-test("each point is what the disk held then, with its holes, and the log says how far it is", async () => {
+test("each point matches the disk at that time, including holes, and progress is logged", async () => {
   for (const [index, disk] of disks.entries()) {
     const path = join(bench.directory, `disk-${index}.img`);
     const { stdout } = await fill(path, index + 1);
@@ -76,7 +76,7 @@ test("a point that the vault does not have ends the program with one line that n
   });
 });
 
-test("the operator hears of the guest with its points, and starts it here", async () => {
+test("the operator discovers the guest with its points, and starts it here", async () => {
   const credentials = await TlsCredentials.open(filesOf(bench.pki, operator));
   const reader = await VaultReader.open({ target: { host: "127.0.0.1", port: bench.port }, credentials });
   const [guest] = await reader.listGuests("shop/web");

@@ -1,10 +1,10 @@
 /**
- * Recovery points of a guest that clients work with, in a vault at a third place, while everything between the two dies in turn: the
- * line, the courier, the engine that logs, the vault, and the guest's own QEMU while the vault is down. Every point is one instant of
- * the guest's disk.
+ * Recovery points of a guest under load in a remote vault, while each component fails in turn: the WAN link, the
+ * courier, the logging engine, the vault, and the guest's QEMU while the vault is down. Every point must be
+ * crash-consistent.
  *
- * The guest writes numbers in their order, each flushed before its reply. So a point has all up to one of them, and that one is what
- * the clients had got to at the instant that the point says it shows.
+ * The guest writes numbers in order, and flushes each before its reply. So a point has all numbers up to the one that
+ * the clients had reached at the point's timestamp.
  */
 import { expect, test } from "@jest/globals";
 import { readFileSync } from "node:fs";
@@ -87,7 +87,7 @@ test(
   patienceMs,
 );
 
-/** What the one client had got to, and when. */
+/** The client's progress over time. */
 class ReplyLog {
   readonly #witnesses: readonly Witness[];
   readonly #seen: { readonly atMs: number; readonly count: number }[] = [];
@@ -112,7 +112,7 @@ class ReplyLog {
     return results;
   }
 
-  /** A busy machine tells late what it has done. */
+  /** On a busy host progress is reported late. */
   judge({ at }: PointSummary, sectors: Buffer): { readonly missing: unknown; readonly isOfItsInstant: boolean } {
     const newest = findNewestNumber(sectors, 0);
     const toleranceMs = 3_000;
@@ -125,7 +125,7 @@ class ReplyLog {
 const waitForPoints = ({ cluster, guest }: Story, count: number): Promise<void> =>
   waitForNewPoints(cluster, guest.name, count, stepMs);
 
-/** The host whose side has the duty to send points. */
+/** The host whose side sends the points. */
 async function findSender({ cluster }: Story): Promise<PairHost> {
   const [view] = await cluster.waitFor(
     "a side sends the points",

@@ -1,6 +1,6 @@
 /**
- * A vault as people use it, by its program alone: a site sends points of a guest, the guest is tested, started on the vault's
- * computer, answers a client with what it had written at home, and goes back in the end.
+ * The vault, used only through its CLI. A site sends a guest's points. The guest is tested, started on the vault's
+ * host, serves a client with its data from the source site, and finally fails back.
  */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { type ChildProcess, spawn } from "node:child_process";
@@ -71,7 +71,7 @@ const commandOf = (...words: readonly string[]): readonly string[] => [
   ...["src/main/twinrun.sh", "vault", ...words, "--config", join(directory, "vault.yaml")],
 ];
 
-/** Where sources reach it, or on the host whose network the guest is to join. */
+/** Starts the vault where sources can reach it, or on the host whose network the guest joins. */
 async function startProgram(where: "atHome" | "onHostA"): Promise<void> {
   await stopProgram();
   const command = ["sh", ...commandOf()];
@@ -123,7 +123,7 @@ const hello = (changes: Partial<Hello> = {}): Hello => {
 
 const sectorOf = (text: string): Buffer => Buffer.concat([Buffer.from(text)], sectorBytes);
 
-/** What a client sees on the guest's disk. */
+/** Reads the guest's disk through a client. */
 async function readSector(first: number): Promise<string> {
   const script = `
     const socket = require("node:net").connect(${guestPorts.sectors}, "${guestAddress(0)}", () => socket.write("vda ${first} 1\\n"));
@@ -140,7 +140,7 @@ async function readSector(first: number): Promise<string> {
 }
 
 test(
-  "a guest's points are tested and exported, it is started at the vault, and given back",
+  "a guest's points are tested and exported, it is started at the vault, and fails back",
   async () => {
     await sendAndInspectPoints();
     await startGuest();
@@ -185,7 +185,7 @@ async function sendAndInspectPoints(): Promise<void> {
   });
 }
 
-/** A guest is started, answers clients with what it had, and runs on without the vault's program. */
+/** A guest is started, serves its recovered data, and outlives the vault's process. */
 async function startGuest(): Promise<void> {
   await startProgram("onHostA");
   const start = ["start", "shop/web", "--reason", "flood in Hamburg", "--yes", "--force-owner"];
@@ -204,7 +204,7 @@ async function startGuest(): Promise<void> {
   expect(after).toEqual(before);
 }
 
-/** Its source stands still until it gets the guest back, and the report has all of it. */
+/** The source stays paused until the failback, and the report covers every step. */
 async function giveGuestBack(): Promise<void> {
   await startProgram("atHome");
   const courier = await VaultPeer.connect(join(directory, "pki"), site, port);

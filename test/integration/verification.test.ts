@@ -1,6 +1,6 @@
 /**
- * A standby is asked whether it is equal, while clients work with the guest: it is; and when somebody changes its memory and its disk
- * behind the engine's back, exactly that is found, put on record and mended.
+ * Verification of a standby under load. It is identical to the primary, and external changes to its memory and disk are
+ * detected exactly, recorded and repaired.
  */
 import { expect, test } from "@jest/globals";
 import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, readSync, writeSync } from "node:fs";
@@ -23,7 +23,7 @@ test.each<{ readonly mode: AvailabilityMode; readonly hasMemory: boolean }>([
   { mode: "FaultTolerant", hasMemory: true },
   { mode: "HighAvailability", hasMemory: false },
 ])(
-  "a standby of $mode is equal, and is mended where it was changed",
+  "a standby of $mode is equal, and is repaired where it was changed",
   async ({ mode, hasMemory }) => {
     await withPair(
       (story) =>
@@ -80,7 +80,7 @@ async function findMemory({ cluster, guest }: Story, host: PairHost): Promise<st
   return join(files, present(name, "memory of the guest"));
 }
 
-/** Pages with something in them that the guest leaves alone, so that it does not mend them by itself. */
+/** Finds non-empty pages that the guest does not write, so that replication does not repair them first. */
 async function findCalmPages(story: Pair, count: number): Promise<readonly number[]> {
   const memory = await findMemory(story, story.primary);
   const first = readWhole(memory);
@@ -115,7 +115,7 @@ function changeByte(path: string, offset: number): void {
   closeSync(file);
 }
 
-/** What the primary's agent has on record of the standby. */
+/** Reads the standby's faults as recorded by the primary's agent. */
 function readFaults({ lab, guest, primary }: Pair, sinceMs: number): readonly string[] {
   const text = readFileSync(join(lab.runDirectory(primary), guest.name, "faults.json"), "utf8");
   const { records } = JSON.parse(text) as {

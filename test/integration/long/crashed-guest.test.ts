@@ -21,7 +21,7 @@ test.each([
 );
 
 test(
-  "a guest that stands still because it panicked is not taken over when its QEMU is ended for that, as libvirt does",
+  "a guest that is paused after a panic is not taken over when its QEMU is killed, as libvirt does",
   async () => {
     await tellOfGuest({ options: { devices: ["panic-pauses"], secondMonitor: true } }, async (story) => {
       const { lab, cluster, guest } = story;

@@ -1,4 +1,4 @@
-/** npm makes the package by itself from what is committed here, in a clone that has neither node_modules nor anything built. */
+/** npm builds the package by itself from what is committed here, in a clone that has neither node_modules nor anything built. */
 import { expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";

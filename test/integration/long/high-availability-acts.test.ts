@@ -1,4 +1,4 @@
-/** What a guest of HighAvailability does to itself is its own affair as well. */
+/** Guest-initiated reboots and shutdowns in HighAvailability mode. */
 import { expect, test, jest } from "@jest/globals";
 import { readFileSync } from "node:fs";
 import { tellGuest } from "../../lab/guest-acts.ts";

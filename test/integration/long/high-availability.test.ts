@@ -1,6 +1,6 @@
 /**
- * A guest of HighAvailability on two hosts: what a client sees of each fault is a reboot, and what it was told is done is on the disk
- * of the guest that boots. Planned work moves the guest live, and its mode is changed while it runs.
+ * A HighAvailability guest on two hosts. A client sees each fault as a reboot, with all acknowledged writes on disk.
+ * Planned work moves the guest live, and its mode can change while it runs.
  */
 import { expect, test } from "@jest/globals";
 import { readFileSync } from "node:fs";
@@ -28,7 +28,7 @@ const withPair = sharePair({
   },
 });
 
-/** How often a guest has come to its services on a host. */
+/** Counts the guest's completed boots on a host. */
 function countBoots(host: PairHost): number {
   return (
     readFileSync(guest.specs[host].serialLog, { encoding: "latin1", flag: "a+" }).split("twinrun: guest ready").length -
@@ -57,7 +57,7 @@ async function whoRuns(): Promise<PairHost> {
 const hear = (clients: readonly Witness[], count = 20): Promise<void> => waitForReplies(clients, count, patienceMs);
 const startClients = (): Witness[] => startWitnesses(lab, guest, { connectionsCount: 2, thinkMs: 5, stallMs: 15_000 });
 
-/** Strikes at the guest of `whoRuns`, and returns the host on which it has booted to its services. */
+/** Injects a fault at the primary, and returns the host on which the guest has then booted. */
 async function strike(fault: (host: PairHost) => unknown): Promise<PairHost> {
   const from = await whoRuns();
   const to = otherHost(from);
@@ -118,7 +118,7 @@ test(
 );
 
 test(
-  "the links cut and both hosts alive, the guest goes on where it is, and nobody notices",
+  "the links cut and both hosts alive, the guest continues where it is, and nobody notices",
   () =>
     withPair(async () => {
       const primary = await whoRuns();
@@ -141,7 +141,7 @@ test(
 );
 
 test(
-  "cut off from its peer and the quorum, a guest stands still and is not seen, and the other host's boots",
+  "a guest isolated from its peer and the quorum is paused and silent, and boots on the other host",
   () =>
     withPair(async () => {
       const cut = ["replication1", "replication2", "management"] as const;
@@ -152,7 +152,7 @@ test(
         });
       });
       const [view] = await cluster.readGuests();
-      // The isolated side is asked on its own host, for it still thinks that the guest is its own.
+      // Query the isolated side on its own host, because it still considers itself the owner.
       expect(view?.sides[from]?.report).toMatchObject({ state: "arbitrating", outputMode: "held" });
       cut.forEach((network) => {
         lab.restoreLink(network, from);
@@ -163,7 +163,7 @@ test(
 );
 
 test(
-  "an engine killed shuts the gate by its end: the guest boots on the other host, and was never seen twice",
+  "killing the engine closes the output gate: the guest boots on the other host, without split brain",
   () =>
     withPair(async () => {
       await strike((host) => cluster.killEngine(host, guest.name));
@@ -173,7 +173,7 @@ test(
 );
 
 test(
-  "a switchover moves it live, and so is its mode changed: connections last",
+  "connections survive a switchover and a mode change",
   () =>
     withPair(async () => {
       const from = await whoRuns();

@@ -1,9 +1,9 @@
-/** A guest that changes more memory than the links carry in the time in which a standby has to answer. */
+/** A guest that dirties more memory than the links can transfer within the standby's acknowledgement timeout. */
 import { expect, test, jest } from "@jest/globals";
 import { ask, countBoots, expectUnnoticed, patienceMs, waitUntilOn } from "../guest-story.ts";
 import { type Pair, sharePair } from "../shared-pair.ts";
 
-/** What is left for the last epoch takes 6 s; an epoch counts as overdue after 4 s. */
+/** The last epoch takes 6 s to transfer. An epoch is overdue after 4 s. */
 const HOT_MIB = 24;
 const LINK_MIB_PER_SECOND = 4;
 

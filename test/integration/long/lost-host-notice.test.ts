@@ -1,4 +1,4 @@
-/** Real agents with a real guest report to a watchdog on the quorum's computer, which tells a webhook. */
+/** Real agents with a real guest report to a watchdog on the quorum's host, which notifies a webhook. */
 import { expect, test } from "@jest/globals";
 import { readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -15,7 +15,7 @@ import { placeGuest } from "../../lab/placement.ts";
 import { patienceMs } from "../guest-story.ts";
 
 const listen = { host: addressOf("q", "management"), port: 7700 };
-/** Longer than the watchdog needs to tell of anything that it has heard. */
+/** Longer than the watchdog needs to send a notification for a report. */
 const QUIET_MS = 30_000;
 
 /** Returns what the webhook has got so far. */
@@ -44,7 +44,7 @@ async function startWatchdog({ lab, tls }: Cluster): Promise<() => readonly Aler
 }
 
 test(
-  "a switchover is told to nobody, and a host that loses power once, with what became of its guest, and once when it is back",
+  "a switchover sends no notification; a power loss sends one with the guest's outcome, and one on recovery",
   async () => {
     await withLab({}, async (lab) => {
       const image = await provideImage("busybox", () => undefined);

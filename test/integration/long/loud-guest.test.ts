@@ -1,4 +1,4 @@
-/** A guest that changes much memory beside one that does not, over links that carry little. */
+/** Noisy neighbor test: a guest with a high dirty rate and a quiet one share slow links. */
 import { expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
@@ -47,7 +47,7 @@ const find = (views: readonly GuestView[], name: string): GuestView =>
 const isWithinBound = ({ report }: GuestView): boolean =>
   report?.conditions.some(({ type, status }) => type === "LatencyWithinBound" && status === "True") === true;
 
-/** What the engine sends over some seconds, in MiB a second. */
+/** Measures the engine's send rate over a few seconds, in MiB/s. */
 async function measureRate(cluster: Cluster, guest: string): Promise<number> {
   const read = async (): Promise<{ readonly sentBytes: number; readonly atMs: number }> => {
     const { report } = await cluster.readGuest(guest);
@@ -60,7 +60,7 @@ async function measureRate(cluster: Cluster, guest: string): Promise<number> {
 }
 
 test(
-  "it is limited to its share once somebody says what the links carry: the other one is within its bound, and nobody loses a reply",
+  "it is throttled to its share once the link bandwidth is configured: the other meets its bound, and no reply is lost",
   () =>
     withLab({}, async (lab) => {
       const guests = await placeGuests(lab);
@@ -79,10 +79,10 @@ test(
         lab.narrowLink(network, { mibPerSecond: LINK_MIB_PER_SECOND, bufferMs: 4 * BOUND_MS });
       }
       const witnesses = [startEcho(lab, quiet)];
-      // Nobody asks the loud one yet: one that is itself too late is slowed down for that.
+      // The noisy guest has no client yet, because exceeding its own latency bound would also throttle it.
       expect(await askGuest(lab, loud, "churn 8", patienceMs)).toBe("done");
       while ((await measureRate(cluster, loud.name)) <= DECLARED_MIB_PER_SECOND) {
-        // A guest that has to wait for a processor gets there later.
+        // A guest that has to wait for a CPU gets there later.
       }
 
       const linkCapacity = { ownMiBPerSecond: DECLARED_MIB_PER_SECOND, peerMiBPerSecond: DECLARED_MIB_PER_SECOND };
@@ -92,7 +92,7 @@ test(
       const isLimited = (views: readonly GuestView[], guest: PlacedGuest): boolean =>
         find(views, guest.name).report?.linkShare?.isHeldTo === true;
       await cluster.waitFor("the loud guest is limited to its share", (views) => isLimited(views, loud), patienceMs);
-      // What it is asked needs its disk as well, whose writes have their part of the share.
+      // Its requests also cause disk writes, which count towards the share.
       witnesses.push(...startWitnesses(lab, loud, { connectionsCount: 1, thinkMs: 20, stallMs: patienceMs }));
       const problem = { type: "LatencyWithinBound", reason: "BoundExceeded", names: ["MiB/s"] } as const;
       await cluster.waitForProblem("a", loud.name, problem, patienceMs);

@@ -17,7 +17,7 @@ const replaceAgent = async (story: MigrationStory, host: "a" | "b" = "a") => {
 describe("one guest, until it has moved", () => {
   const withGuest = shareFixture<MigrationStory>(tellMigration);
 
-  test("a guest that runs ahead at the target is heard by nobody, and the source goes on in its place", () =>
+  test("a guest that runs ahead at the target reaches no client, and the source resumes instead", () =>
     withGuest(async (story) => {
       const { cluster } = story;
       const { sentCount } = story.countPackets("b");
@@ -35,7 +35,7 @@ describe("one guest, until it has moved", () => {
       expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "TargetLost" });
     }));
 
-  test("a guest goes on where it was when the target or the source's agent dies before the record has changed", () =>
+  test("a guest continues at the source when the target or the source's agent dies before the record has changed", () =>
     withGuest(async (story) => {
       const untouched = await story.readLeftovers();
       const rows: readonly Row[] = [
@@ -50,7 +50,7 @@ describe("one guest, until it has moved", () => {
       }
     }));
 
-  test("a guest that somebody lets go on in the switch is not taken from the state that the target has", () =>
+  test("a guest that is resumed externally during the switch does not continue from the target's stale state", () =>
     withGuest(async (story) => {
       await story.strikeAt("a", "loaded", async () => {
         await expect(story.source.execute("cont", {})).rejects.toThrow("not finalized");
@@ -60,7 +60,7 @@ describe("one guest, until it has moved", () => {
       expect(await story.readOutcome()).toMatchObject({ phase: "Stayed", reason: "Interrupted" });
     }));
 
-  test.each(["declared", "handedOver"])("the target goes on when the source's agent dies at %s", (point) =>
+  test.each(["declared", "handedOver"])("the target continues when the source's agent dies at %s", (point) =>
     withGuest(
       async (story) => {
         const { cluster } = story;
@@ -85,7 +85,7 @@ describe("one guest, until it has moved", () => {
     ));
 });
 
-test("a target gives up when the migration is called off and its source is gone", () =>
+test("a target aborts when the migration is cancelled and its source is gone", () =>
   tellMigration(async (story) => {
     const { cluster } = story;
     await story.strikeAt("a", "loaded", () => story.killAgent("a"));

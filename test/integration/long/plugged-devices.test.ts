@@ -1,4 +1,4 @@
-/** What is plugged into a guest, or taken out of it, past everything that refuses it, where there is more to it than a takeover. */
+/** Hotplug and unplug that bypass the policies, in the cases that a takeover alone does not resolve. */
 import { expect, test } from "@jest/globals";
 import {
   ask,
@@ -29,7 +29,7 @@ async function expectDevices(story: Story, expected: string): Promise<void> {
 }
 
 test(
-  "a disk that is plugged into a guest without a standby stays, and the reason why there is none any more is told",
+  "a disk hotplugged into a guest without a standby stays, and the status explains why no standby is accepted",
   async () => {
     await withClients(async (story) => {
       const { cluster, guest, primary, standby } = story;
@@ -39,7 +39,7 @@ test(
       cluster.powerOn(standby);
       await cluster.waitForProblem(primary, guest.name, refusal, patienceMs);
       await expectDevices(story, "vda vdb vdc vdd eth0 1");
-      // The guest has a say in it, and its disk goes when it has let it go.
+      // Unplugging needs the guest's cooperation: the disk goes once the guest releases it.
       await readHuman(story, primary, "device_del plugged");
       await cluster.waitUntilProtected(patienceMs);
       await expectDevices(story, "vda vdb vdc eth0 1");
@@ -51,7 +51,7 @@ test(
 );
 
 test(
-  "in HighAvailability a disk that is plugged in is told, and the guest runs on with it",
+  "in HighAvailability a hotplugged disk is reported, and the guest keeps running with it",
   async () => {
     await withClients(
       async (story) => {
@@ -69,7 +69,7 @@ test(
 );
 
 test(
-  "a disk that the guest lets go of is gone on whichever side; clients notice nothing, and why no standby is taken is told",
+  "a disk that the guest releases is gone on either side; clients notice nothing, and the missing standby is explained",
   async () => {
     await withClients(
       async (story) => {

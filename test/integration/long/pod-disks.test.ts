@@ -1,6 +1,6 @@
 /**
- * A guest on disks as KubeVirt makes them in the pod and on block volumes: an image that is qcow2, settings that are not the same
- * on the two sides and not of one size, and a block device. All of it follows the guest from side to side, and back.
+ * A guest on KubeVirt's pod disks and block volumes: a qcow2 image, a configuration disk whose content and size differ
+ * between the sides, and a block device. All of them follow the guest to the other side and back.
  */
 import { expect, test } from "@jest/globals";
 import { execFileSync } from "node:child_process";
@@ -48,7 +48,7 @@ async function withDevices(
   }
 }
 
-/** The disks of a side as its QEMU has them; of the device what is really on it, not what the page cache says. */
+/** The paths of a side's disks as its QEMU sees them. For the device, the path bypasses the page cache. */
 function pathsOf(cluster: PodCluster, host: PairHost): readonly string[] {
   const pod = cluster.podOf(host);
   const settings = cluster.guest.specs[host].disks[2]?.path ?? "";
@@ -60,7 +60,7 @@ function pathsOf(cluster: PodCluster, host: PairHost): readonly string[] {
   ];
 }
 
-/** What a standby writes to a device gets there within some seconds. */
+/** A standby's writes reach the device within a few seconds. */
 const settleMs = 40_000;
 
 async function expectEqualDisks(cluster: PodCluster): Promise<void> {
@@ -81,7 +81,7 @@ async function expectEqualDisks(cluster: PodCluster): Promise<void> {
         const image = await provideImage("busybox", () => undefined);
         const wish = { name: "guest", kind: "busybox", image, index: 0, disksCount: 3 } as const;
         const guest = placeGuest(lab, { ...wish, options: { directDisk: true } }, "a");
-        // The other side's image and settings are others: a tag that was moved, a name that is longer.
+        // The other side's image and configuration differ, as with a moved tag or a longer name.
         writeFileSync(guest.specs.b.disks[0]?.path ?? "", Buffer.alloc(3 * MIB, "other"), { flag: "r+" });
         for (const [host, mebibytes] of [
           ["a", 1],
@@ -108,7 +108,7 @@ async function expectEqualDisks(cluster: PodCluster): Promise<void> {
             await expectEqualDisks(cluster);
           }
 
-          // Its engine goes with the agent, and the other side takes over: what is there is raw, and stays so.
+          // The engine exits with the agent, and the other side takes over. Its disks are raw and stay so.
           cluster.agents[primary].kill();
           primary = otherHost(primary);
           await cluster.waitUntilProtected(primary, patienceMs / 4);

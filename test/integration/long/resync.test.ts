@@ -1,4 +1,4 @@
-/** The way back into sync, by trust: what changed, what differs, or everything; within a limit, and in spite of interruptions. */
+/** Resync by changed blocks, by hash comparison and by full copy, with a rate limit and interruptions. */
 import { expect, test } from "@jest/globals";
 import { present } from "../../../src/lib/assert.ts";
 import { type EngineReport } from "../../../src/replication/core/assignment.ts";
@@ -24,7 +24,7 @@ function withClients(body: (pair: Pair, witnesses: readonly Witness[]) => Promis
   });
 }
 
-/** What the primary copied since `count` copies, once the pair is whole. */
+/** Waits until the pair is in sync, and returns the resync after the first `count`. */
 async function waitForResync({ lab, cluster, primary }: Pair, count: number): Promise<LoggedResync> {
   await cluster.waitFor("another copy is whole", () => readResyncs(lab, primary).length > count, patienceMs);
   await cluster.waitUntilProtected(patienceMs);
@@ -70,7 +70,7 @@ test(
 );
 
 test(
-  "everything is copied when asked for, no faster than allowed, with progress and an estimate, and goes on after an interruption",
+  "a requested full copy obeys the rate limit, reports progress and an estimate, and resumes after an interruption",
   () =>
     withClients(async (pair, witnesses) => {
       const { lab, cluster, guest, primary } = pair;

@@ -11,7 +11,7 @@ import { patienceMs, type Story, tellOfGuest, waitUntilOn } from "../guest-story
 const conflict: Problem = { type: "InSync", reason: "GenerationConflict", names: ["term 1", "term 2", "force-owner"] };
 const [ON_B, ON_A] = [1002, 1003];
 
-/** Whether the VM replies that the number is on its disk. */
+/** Returns whether the VM replies that the number is on its disk. */
 async function tryWrite({ lab, guest }: Story, number: number): Promise<boolean> {
   const request = `exec 3<>/dev/tcp/${guest.address}/7000 && echo ${number} >&3 && head -n 1 <&3`;
   const reply = await lab.execute("c", ["timeout", "3", "bash", "-c", request]).catch(() => "");
@@ -47,7 +47,7 @@ async function select(story: Story, host: PairHost): Promise<void> {
 }
 
 test(
-  "with an empty store neither replica starts until a person selects one",
+  "with an empty store neither replica starts until a user selects one",
   () =>
     tellOfGuest({}, async (story) => {
       const { cluster, guest } = story;
@@ -67,7 +67,7 @@ test.each([
   ["FaultTolerant", "b", ON_B, ON_A],
   ["HighAvailability", "a", ON_A, ON_B],
 ] as const)(
-  "%s: after a restore both histories survive until a person selects %s",
+  "%s: after a restore both histories survive until a user selects %s",
   (mode, host, retained, discarded) =>
     tellOfGuest({ mode }, async (story) => {
       const { cluster, guest } = story;

@@ -37,7 +37,7 @@ const withSite = (story: (site: Site) => Promise<void>): Promise<void> =>
     await story({ lab, cluster, guest, vault });
   });
 
-/** Whether the VM confirms to a client that the number is on its disk. */
+/** Returns whether the VM confirms to a client that the number is on its disk. */
 async function tryWrite({ lab, guest }: Site, number: number): Promise<boolean> {
   const script = `exec 3<>/dev/tcp/${guest.address}/7000 && echo ${number} >&3 && head -n 1 <&3`;
   const reply = await lab.execute("c", ["timeout", "8", "bash", "-c", script]).catch(() => "");
@@ -94,7 +94,7 @@ test(
 );
 
 test(
-  "[vault-forgets] a superseded VM stays stopped when its vault forgets it, until a person releases it",
+  "[vault-forgets] a superseded VM stays stopped when its vault forgets it, until a user releases it",
   () =>
     withSite(async (site) => {
       const { lab, cluster, vault } = site;

@@ -178,7 +178,7 @@ test("so is a change to both replicas, if the standby takes over before any new 
   await expectNewestPoint();
 });
 
-test("the scheduled comparison finds and repairs a write that no engine saw, while points go on", async () => {
+test("the scheduled comparison finds and repairs a write that no engine saw, while points continue", async () => {
   await start(20 * MIB, { comparisonPeriodMs: 1_000 });
   await runUntil(() => typeof courier.report?.comparison?.completedAtMs === "number", writePage);
   expect(courier.report?.comparison?.mismatchedBytes).toBe(0);

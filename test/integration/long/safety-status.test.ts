@@ -1,4 +1,4 @@
-/** What the CLI and the console show of a status that the real reconciler wrote, to a tenant who may not read Nodes. */
+/** CLI and console views of a status written by the real reconciler, for a tenant who may not read Nodes. */
 import { afterAll, beforeAll, beforeEach, expect, jest, test } from "@jest/globals";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -127,7 +127,7 @@ test("status --watch notices the loss of the operator, although no ProtectedVM c
   expect([lines[0], lines[2]].map((line) => line?.split(" ").at(-1))).toEqual(["Protected", "Unknown"]);
 });
 
-test("the time without an operator counts neither as protected nor as within the recovery objective", () => {
+test("the time without an operator counts neither as protected nor as within the RPO", () => {
   const [at, since] = ["2026-01-01T00:00:00Z", "2026-01-01T01:00:00Z"];
   const disasterRecovery = { policy: "far", objectiveSeconds: 60, countedSince: at };
   const status = { history: [{ at, ready: true, says: "protected" }], disasterRecovery };

@@ -1,4 +1,4 @@
-/** The vault's commands lose no work and hand out no damaged data. The site is played, and qemu-io writes for the guests. */
+/** The vault's commands lose no work and hand out no damaged data. The site is a fake, and qemu-io writes for the guests. */
 import { afterAll, afterEach, beforeAll, beforeEach, expect, jest, test } from "@jest/globals";
 import { execFile, execFileSync } from "node:child_process";
 import { randomBytes, randomUUID } from "node:crypto";
@@ -191,7 +191,7 @@ async function prepareDamage(): Promise<{ readonly first: Buffer; readonly secon
   return { first, second };
 }
 
-/** Plays the site of a return. */
+/** Acts as the source site of a failback. */
 async function takeBack(uid: string, ...flags: string[]): Promise<void> {
   const site = await bench.connect("site", "here");
   const returned = cli("return", uid, "--force", "--yes", ...flags);
@@ -245,7 +245,7 @@ test.each([
     ],
   ],
   ["replaced", [{ id: "other", bytes: MIB }]],
-])("work at the vault is exported and returned although a disk was %s after the point", async (_, disks) => {
+])("work at the vault is exported and failed back although a disk was %s after the point", async (_, disks) => {
   const data = await sendPoint(await connect(hello("db")));
   await connect(hello("db", { disks }));
   await startAndWork("db");
@@ -287,7 +287,7 @@ test("verify clears the marks of a repaired layer", async () => {
   succeed(await cli("status"));
 });
 
-test("a start finds damage, and the next one runs and returns from the intact point", async () => {
+test("a start finds damage, and the next one runs and fails back from the intact point", async () => {
   const { first } = await prepareDamage();
   expect(await start("web")).toEqual(failure("damaged"));
   expect(guestOf("web").record.start).toBeNull();
@@ -331,7 +331,7 @@ test("a move finds damage before the guest stops at its site", async () => {
   expect(guestOf("web").findOtherSite()).toBeNull();
 });
 
-test("a return from a cluster offers the next intact point in place of a damaged one", async () => {
+test("a failback from a cluster offers the next intact point in place of a damaged one", async () => {
   await sendPoint(await connect(hello("web")));
   const [operator, site] = [await bench.connect("operator", "admin"), await bench.connect("site", "here")];
   const { generation } = await operator.ask(

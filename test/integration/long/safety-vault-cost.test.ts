@@ -1,4 +1,4 @@
-/** What a vault stores and flushes follows the change, with each supported QEMU. CPU time is left to `make bench`. */
+/** A vault's space and flushes scale with the changed data, on each supported QEMU. `make bench` measures CPU time. */
 import { afterEach, beforeEach, describe, expect, test } from "@jest/globals";
 import { execFile } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** `checkpoint.verifyEvery`: a standby's disk that was changed behind the engine's back is mended without anybody asking. */
+/** `checkpoint.verifyEvery`: an external change to a standby's disk is repaired automatically. */
 import { expect, test } from "@jest/globals";
 import { open } from "node:fs/promises";
 import { present } from "../../../src/lib/assert.ts";
@@ -8,7 +8,7 @@ import { patienceMs, tellToClients } from "../guest-story.ts";
 const changedAt = 100 * 2 ** 20;
 
 test(
-  "a verification comes by its schedule, and mends what differs",
+  "a scheduled verification repairs the differences",
   async () => {
     await tellToClients({}, async ({ cluster, guest }) => {
       await using disk = await open(present(guest.specs.b.disks[0], "a disk").path, "r+");

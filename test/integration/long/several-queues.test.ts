@@ -1,4 +1,4 @@
-/** A network card with a queue for each processor, as OpenShift's templates give every Linux guest with two processors or more. */
+/** A multiqueue NIC with one queue per CPU, as in OpenShift's templates for Linux guests with two or more CPUs. */
 import { expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../src/lib/assert.ts";
@@ -9,7 +9,7 @@ import { patienceMs, readHuman, type Story, tellOfGuest, waitUntilOnB } from "..
 /** Queues of virtio-net come in pairs, of which the second sends. */
 const SENDING_QUEUES = [1, 3];
 
-/** How many packets QEMU has taken from each sending queue, modulo 65,536. */
+/** Counts the packets that QEMU has taken from each sending queue, modulo 65,536. */
 async function countSent(story: Story, host: PairHost): Promise<readonly number[]> {
   const card = present(/^(\S+) \[virtio-net\]/m.exec(await readHuman(story, host, "info virtio"))?.[1], "the card");
   const counts: number[] = [];
@@ -20,7 +20,7 @@ async function countSent(story: Story, host: PairHost): Promise<readonly number[
   return counts;
 }
 
-/** The guest chooses the queue by the processor that answers. */
+/** The guest chooses the queue by the CPU that sends the reply. */
 async function waitForEveryQueue(story: Story, host: PairHost): Promise<void> {
   const before = await countSent(story, host);
   const deadlineMs = Date.now() + patienceMs;
@@ -31,7 +31,7 @@ async function waitForEveryQueue(story: Story, host: PairHost): Promise<void> {
 }
 
 test(
-  "[multiqueue-failover] a guest that sends on several queues goes on with all of them after a takeover, and back, and no reply is lost",
+  "[multiqueue-failover] a guest that sends on several queues continues with all of them after a takeover, and back, and no reply is lost",
   async () => {
     await tellOfGuest({ options: { vcpuCount: 2, nicQueuesCount: 2, secondMonitor: true } }, async (story) => {
       const { lab, cluster, guest } = story;

@@ -1,4 +1,4 @@
-/** Each cause of slowness is injected once into real pairs, and the monitor is judged on what prober and agents have said. */
+/** Each cause of latency is injected once into real pairs. The monitor is scored on the prober's and agents' reports. */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { beforeAll, expect, test } from "@jest/globals";
@@ -24,7 +24,7 @@ beforeAll(async () => {
   ({ runs } = judgeRecording(recording));
 }, 30 * 60_000);
 
-test("users feel every cause, and the shop stays in sync", () => {
+test("every cause affects users, and the shop stays in sync", () => {
   expect(runs.filter(({ isFelt }) => isFelt).map(({ cause }) => cause)).toEqual(CAUSES.map(({ name }) => name));
   const states = recording.entries.flatMap((entry) =>
     entry.kind === "round" ? entry.nodes.flatMap(({ guests }) => guests.filter(({ guest }) => guest === "shop")) : [],
@@ -38,7 +38,7 @@ test("most causes are named, and none wrongly", () => {
   expect(scoreRuns(runs).recall).toBeGreaterThanOrEqual(RECALL_MIN);
 });
 
-test("without the guilty layer's figures no other layer is blamed", () => {
+test("without the responsible layer's metrics no other layer is blamed", () => {
   const blamed = runs.flatMap(({ cause, blamedBlind }) =>
     blamedBlind === undefined ? [] : [`${cause}: ${blamedBlind.says}`],
   );

@@ -283,7 +283,7 @@ test("idle connections from one address do not displace a slow client at another
   await expectServed(await connectPlainly(port), ["/healthz", 200]);
 });
 
-test("a prober's certificate, which tenants can read, holds no place at the watchdog", async () => {
+test("a prober's certificate, which tenants can read, holds no connection slot at the watchdog", async () => {
   const port = await openWatchdog();
   const prober = await connectAs("prober", port);
   await openIdle(port, 520);

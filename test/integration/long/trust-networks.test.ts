@@ -1,4 +1,4 @@
-/** The operator's caches of networks and pod events, on a real API server with the chart's rights. */
+/** The operator's caches of networks and pod events, on a real API server with the chart's permissions. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "@jest/globals";
 import { findStartFailure } from "../../../src/cluster/core/sides/start-failure.ts";

@@ -1,6 +1,6 @@
 /**
- * What a person is told when parts of an installation die, the parts that tell among them. Real programs wait the real times, so the
- * stories run side by side.
+ * Notifications when components fail, including those that deliver notifications. The processes use their real
+ * timeouts, so the scenarios run concurrently.
  */
 import { expect, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -9,20 +9,20 @@ import { MARKED_SECRET, SITE_OF } from "../../fixtures/monitoring/fake-sites.ts"
 import { type ThirdPlace, type ThirdPlaceOptions, withThirdPlace } from "../../fixtures/monitoring/third-place.ts";
 import { waitToSee } from "../../fixtures/monitoring/web-receiver.ts";
 
-/** Longer than the watchdog needs to miss a node and to say so, and than it waits before it says everything again. */
+/** Longer than the watchdog needs to detect and report a lost node, and longer than its resend interval. */
 const QUIET_MS = 60_000;
 const EVERYBODY = [...Object.keys(SITE_OF), "operator"];
 
 type Story = Partial<ThirdPlaceOptions> & {
   readonly happens: (place: ThirdPlace) => Promise<void>;
-  /** All that the person gets, from the beginning until a minute after the end. */
+  /** All expected notifications, from the start until a minute after the end. */
   readonly notices: readonly string[];
 };
 
 const toldAndOver = (head: string): string[] => [`firing ${head}`, `resolved ${head}`];
 const NODE_LOST = toldAndOver("TwinrunNodeLost node/node-a");
 
-/** The members are added to the set until the person is told, and for a while after that. */
+/** The members are added to the set until a notification arrives, and for a while after that. */
 async function failUntilTold(place: ThirdPlace, set: Set<string>, members: readonly string[]): Promise<string> {
   members.forEach((member) => set.add(member));
   const { summary } = await place.waitForNotice(1);
@@ -32,7 +32,7 @@ async function failUntilTold(place: ThirdPlace, set: Set<string>, members: reado
   return summary;
 }
 
-/** The summary's sentence for so many guests that run without protection. */
+/** The summary's sentence for `count` guests that run without protection. */
 function describeUnprotected(count: number): string {
   const all = Array.from({ length: count }, (_, index) => String(index));
   return sayUsers({ all, down: [], alone: all, nodes: [] });
@@ -103,7 +103,7 @@ const stories: Readonly<Record<string, Story>> = {
       await sleep(QUIET_MS);
       await place.prometheus.kill();
       const killedAtMs = Date.now();
-      // An earlier notice would mean that the alert has never reached the watchdog.
+      // An earlier notification would mean that the alert has never reached the watchdog.
       expect((await place.waitForNotice(1)).atMs - killedAtMs).toBeGreaterThan(4.5 * 60_000);
       await place.prometheus.start();
       await place.waitForNotice(2);
@@ -132,7 +132,7 @@ const stories: Readonly<Record<string, Story>> = {
       await watchdog.kill();
       await waitToSee("the agents miss the watchdog", () => !place.listReached().slice(1).includes(true) || undefined);
       const beatsCount = outside.posts.length;
-      // Alertmanager ends an alert without a far end by itself after five minutes.
+      // Alertmanager resolves an alert after five minutes unless its end time is later.
       await sleep(5.5 * 60_000);
       expect([outside.posts.length, place.listNotices().length]).toEqual([beatsCount, 1]);
       await watchdog.start();
@@ -143,7 +143,7 @@ const stories: Readonly<Record<string, Story>> = {
 };
 
 test(
-  "each failure is told once and its end once, and nothing secret leaves",
+  "each failure and its resolution are notified once, and no secret leaks",
   async () => {
     const outcomes = await Promise.all(
       Object.entries(stories).map(async ([name, { happens, guestsCount = 10, expectsMonitoring = false }]) => {
