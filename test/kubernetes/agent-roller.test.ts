@@ -1,6 +1,6 @@
 /**
- * The operator replaces agents, against what a real API server and DaemonSet controller make of a changed DaemonSet. There is no
- * kubelet: the test gives pods their nodes, says that they are ready, and lets those that were evicted go.
+ * Agent rollout by the operator, with a real API server and DaemonSet controller. There is no kubelet: the test binds
+ * pods to nodes, marks them ready, and removes evicted ones.
  */
 import { afterAll, beforeAll, expect, jest, test } from "@jest/globals";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -78,7 +78,7 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager"], import.meta.
     }
   }
 
-  /** The node of a DaemonSet's pod is in its affinity; a scheduler would write it down. */
+  /** The node of a DaemonSet's pod is in its affinity; a scheduler would bind it. */
   async function playKubelet({ metadata, spec }: Pod): Promise<void> {
     const ref = { kind: podKind, namespace, name: metadata.name };
     const name = nodes.find((node) => JSON.stringify(spec.affinity).includes(node));
@@ -105,7 +105,7 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager"], import.meta.
     }
   }
 
-  test("stay when their DaemonSet changes, and are replaced by the operator, where the guest is not first", async () => {
+  test("stay when their DaemonSet changes, and are replaced by the operator, nodes without the guest first", async () => {
     await waitForAgents(["node-a agent:1", "node-b agent:1"]);
     await cluster.apply(daemonSet("agent:2"), "test", { force: true });
     await sleep(2_000);
@@ -128,7 +128,7 @@ describeWith(["etcd", "kube-apiserver", "kube-controller-manager"], import.meta.
     } as unknown as AgentRollerOptions);
     await waitForAgents(["node-a agent:1", "node-b agent:2"]);
     beforeAgentStarts = undefined;
-    await sleep(6_000); // The operator looks every five seconds.
+    await sleep(6_000); // The operator polls every five seconds.
     expect(await listAgents()).toEqual(["node-a agent:1", "node-b agent:2"]);
     pair = buildPairOn("web", { runsOn: "node-a" });
     await waitForAgents(["node-a agent:2", "node-b agent:2"]);

@@ -1,6 +1,6 @@
 /**
- * What a user may not do with kubectl he cannot do through the console: what the pages ask for is tried both ways, by users with
- * three roles, on a real API server. The console is its own process, and users sign in at a real identity provider.
+ * RBAC parity of the console and kubectl: users with three roles try each of the pages' requests both ways, on a real
+ * API server. The console is a separate process, and users sign in at a real identity provider.
  */
 import { spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
@@ -42,7 +42,7 @@ type User = (typeof USERS)[number];
 type Deed = {
   readonly what: string;
   readonly kubectl: string;
-  /** Whether the console did it. */
+  /** Resolves to true if the console performed the action. */
   readonly console: (visit: ConsoleVisit) => Promise<boolean>;
   readonly may: readonly User[];
 };
@@ -66,7 +66,7 @@ const calling =
     return status === 200;
   };
 
-/** For what cannot succeed here, because nothing runs: a user with the right gets `failure` instead of a refusal. */
+/** For actions that cannot succeed because nothing runs: an authorized user gets `failure` instead of a refusal. */
 const trying =
   (call: object, failure: RegExp): Deed["console"] =>
   async (visit) => {
@@ -136,7 +136,7 @@ const inNamespace = (namespace: string, may: readonly User[]): readonly Deed[] =
     console: importing(namespace),
     may,
   },
-  // No operator serves the streams here, so whoever has the right is told that there is none.
+  // No operator serves the streams here, so an authorized user gets that error.
   ...["screen", "serial"].map((stream) => ({
     what: `open the ${stream} in ${namespace}`,
     kubectl: `get --raw /apis/${STREAM_API_VERSION}/namespaces/${namespace}/protectedvms/web/${stream}`,
@@ -189,7 +189,7 @@ const deeds: readonly Deed[] = [
   },
 ];
 
-/** What KubeVirt adds to the role edit, as far as the pages use it. */
+/** The rules that KubeVirt adds to the role edit, as far as the pages use them. */
 const kubevirtEdit = {
   apiVersion: `${rbac}/v1`,
   kind: "ClusterRole",
@@ -218,7 +218,7 @@ const watchdogPod = {
 const readObjects = (file: string): KubeObject[] =>
   parseAllDocuments(readFileSync(join(root, file), "utf8")).flatMap((each) => (each.toJS() as KubeObject | null) ?? []);
 
-/** Tries again while the API server is not ready for it; the last failure is the test's. */
+/** Retries while the API server is not ready. The last error fails the test. */
 async function retry(attempt: () => Promise<unknown>): Promise<void> {
   const deadlineMs = Date.now() + patienceMs / 5;
   for (;;) {
@@ -303,7 +303,7 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
     }
     writeFileSync(join(directory, "new.json"), JSON.stringify({ ...buildProtectedVm(), metadata: { name: "new" } }));
     writeFileSync(join(directory, "machine.json"), JSON.stringify(machine));
-    // A pod is refused until the controller manager has made its namespace's service account.
+    // A pod is refused until the controller manager has created its namespace's service account.
     await retry(() => admin.apply(watchdogPod, "test"));
     await admin.applyStatus({ ...watchdogPod, status: { phase: "Running" } }, "test");
     // The controller manager adds the chart's roles to view and edit.
@@ -335,7 +335,7 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
     expect(answer.status).toMatchObject({ allowed: true });
   }
 
-  /** Whether kubectl gets past the API server's authorization with this token. */
+  /** Checks whether kubectl gets past the API server's authorization with this token. */
   async function runKubectl(token: string, line: string): Promise<boolean> {
     const program = present(requirePrograms(["kubectl"]).get("kubectl"), "kubectl");
     const access = ["--server", plane.url, "--certificate-authority", plane.authority.certPath, "--token", token];
@@ -372,7 +372,7 @@ describeWith(programs, import.meta.filename)("the console and kubectl allow the 
   );
 
   test(
-    "to a service account's token, whose right ends for the console when it is taken away",
+    "to a service account's token, until its permission is revoked",
     async () => {
       const account = { kind: kindOf("v1", "ServiceAccount"), namespace: "shop", name: "default" };
       type Issued = { readonly status: { readonly token: string } };

@@ -1,6 +1,6 @@
 /**
- * The custom resources in front of a real API server: it takes their CRDs, and it decides about objects as zod and the miniature
- * of src/api's tests do. Skipped, with a line that says how to mend that, where there is no API server to be had.
+ * Custom resources on a real API server. It accepts the CRDs, and validates objects like zod and the simulated
+ * validator in src/api's tests. Skipped with installation advice if no API server is available.
  */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { spawnSync } from "node:child_process";
@@ -75,7 +75,7 @@ const kinds = [
   }, startMsMax);
 
   test.each(customResources.map((resource) => ({ resource, kind: resource.kind })))(
-    "takes the CRD of $kind and finds nothing wrong with it",
+    "accepts the CRD of $kind without problems",
     async ({ resource: { plural } }) => {
       const crd = await expectStatus(
         200,
@@ -85,7 +85,7 @@ const kinds = [
       const { conditions } = crd["status"] as {
         readonly conditions: readonly { readonly type: string; readonly status: string }[];
       };
-      // A schema that is not structural would be told by a third condition, NonStructuralSchema.
+      // A schema that is not structural would be reported by a third condition, NonStructuralSchema.
       expect(Object.fromEntries(conditions.map(({ type, status }) => [type, status]))).toEqual({
         NamesAccepted: "True",
         Established: "True",
@@ -93,7 +93,7 @@ const kinds = [
     },
   );
 
-  test("is asked about enough: 60 bad objects, 20 good ones, and in these every field there is", () => {
+  test("is tested with at least 60 invalid and 20 valid objects, which cover every field", () => {
     const bad = kinds.flatMap(({ rows }) => [
       ...rows.refused,
       ...rows.changes.filter(({ refused }) => refused !== undefined),
@@ -110,7 +110,7 @@ const kinds = [
     }
   });
 
-  test("fills in what is left out as kubectl explain says", async () => {
+  test("applies the defaults that kubectl explain documents", async () => {
     const path = collectionOf(protectedVmResource);
     const filled = await expectStatus(201, "POST", `${path}?dryRun=All`, buildProtectedVm());
     const side = { accessModes: ["ReadWriteOnce"], sizePolicy: "Capacity" };
@@ -127,21 +127,21 @@ const kinds = [
     expect(explained.replaceAll(/\s+/g, " ")).toContain("in milliseconds");
   });
 
-  describe.each(kinds)("of a $kind takes", ({ resource, parse, rows }) => {
-    test.each(rows.taken)("$when, and makes the same of it as zod", async ({ object }) => {
+  describe.each(kinds)("accepts a $kind", ({ resource, parse, rows }) => {
+    test.each(rows.taken)("$when, with the same result as zod", async ({ object }) => {
       const answer = await offer(resource, object);
       expect(listProblems(answer)).toEqual([]);
       expect(contentOf(answer.body)).toEqual(contentOf(judgeByZod(parse, object).object));
     });
   });
 
-  describe.each(kinds)("of a $kind refuses", ({ resource, build, rows }) => {
+  describe.each(kinds)("rejects a $kind", ({ resource, build, rows }) => {
     test.each(rows.refused)("$when", async ({ spec, status, ...refusal }) => {
       expectRefusal(await offer(resource, build(spec, status)), refusal);
     });
   });
 
-  describe.each(kinds)("of a $kind that is there", ({ resource, build, rows }) => {
+  describe.each(kinds)("validates updates of a $kind", ({ resource, build, rows }) => {
     test.each(rows.changes)("$when", async ({ before, after, refused }) => {
       const answer = await withStored(resource, build(before), ({ metadata }) =>
         plane.admin.send("PUT", `${pathOf(resource, metadata)}?dryRun=All`, { body: { ...build(after), metadata } }),
@@ -174,10 +174,10 @@ const kinds = [
       expect((await apply("agent-node-a", [later])).status).toBe(200);
       expect((await read()).status).toEqual({ sides: [later, sideB] });
 
-      // What the other wrote is not to be written over by mistake.
+      // The other agent's fields must not be overwritten by mistake.
       expect((await apply("agent-node-a", [later, { ...sideB, epoch: 0 }])).status).toBe(409);
 
-      // A field left out is given up, and with it whatever nobody else wrote.
+      // An omitted field is released, and deleted unless another manager owns it.
       expect((await apply("agent-node-a", [])).status).toBe(200);
       const { status, metadata: last } = await read();
       expect(status).toEqual({ sides: [sideB] });
@@ -232,7 +232,7 @@ const kinds = [
     );
   });
 
-  describe("[samples-accepted] of what people copy takes everything, and finds nothing unknown in it:", () => {
+  describe("[samples-accepted] accepts every sample, without unknown fields:", () => {
     beforeAll(async () => {
       for (const definition of customResourceDefinitions) {
         kubectlWith(JSON.stringify(definition), "apply", "--server-side", "-f", "-");
@@ -242,7 +242,7 @@ const kinds = [
       for (const { kind, metadata } of listManifests().flatMap(({ objects }) => objects)) {
         if (kind === "Namespace") {
           await expectStatus(201, "POST", "/api/v1/namespaces", { metadata });
-          // A controller makes it, of which there is none here.
+          // The controller that would create it does not run here.
           const path = `/api/v1/namespaces/${String(metadata["name"])}/serviceaccounts`;
           await expectStatus(201, "POST", path, { metadata: { name: "default" } });
         }
@@ -287,7 +287,7 @@ function listManifests(): readonly Manifest[] {
 
 const age: unknown = expect.stringMatching(/^[0-9]+[smh]/);
 
-/** Runs kubectl against the control plane, to its end; its output. */
+/** Runs kubectl against the control plane and returns its output. */
 const kubectl = (...args: string[]): string => kubectlWith("", ...args);
 
 function kubectlWith(input: string, ...args: string[]): string {
@@ -300,7 +300,7 @@ function kubectlWith(input: string, ...args: string[]): string {
   return stdout;
 }
 
-/** Cells by the places of the headings, for a cell may be empty. */
+/** Splits cells at the offsets of the headers, because a cell may be empty. */
 function readTable(...args: string[]): string[][] {
   const lines = kubectl(...args, "-n", namespace)
     .trimEnd()
@@ -327,7 +327,7 @@ async function waitUntilServed(resource: CustomResource): Promise<void> {
   }
 }
 
-/** What the server would do with a new object. A status it takes only of an object that is there. */
+/** Returns the server's response to a new object. A status can be written only to an existing object. */
 function offer(resource: CustomResource, object: ResourceObject): Promise<ApiAnswer> {
   return object.status === undefined
     ? plane.admin.send("POST", `${collectionOf(resource)}?dryRun=All`, { body: object })
@@ -355,7 +355,7 @@ async function writeStatus(resource: CustomResource, stored: Stored, status: Jso
 
 type SchemaPart = { readonly [keyword: string]: unknown };
 
-/** Paths of all properties below, items of lists as the list. Where anything may be, nothing is listed. */
+/** Lists the paths of all nested properties. List items have the list's path, and free-form fields are skipped. */
 function listFields(schema: SchemaPart, path = ""): string[] {
   const items = schema["items"] as SchemaPart | undefined;
   const own = Object.entries((schema["properties"] ?? {}) as Readonly<Record<string, SchemaPart>>);
@@ -378,7 +378,7 @@ function listGiven(value: unknown, path = ""): string[] {
 const findTaken = (wanted: string): ResourceObject =>
   present(protectedVmRows.taken.find(({ when }) => when === wanted)?.object, wanted);
 
-/** What an object is apart from what every server notes about it. */
+/** The object without the metadata that the server adds. */
 function contentOf(object: unknown): unknown {
   const { apiVersion, kind, spec, status } = object as ResourceObject;
   return JSON.parse(JSON.stringify({ apiVersion, kind, spec, status }));
@@ -386,13 +386,13 @@ function contentOf(object: unknown): unknown {
 
 type Cause = { readonly field: string; readonly message: string };
 
-/** None for an object that was taken. */
+/** Empty for an accepted object. */
 function listProblems({ status, body }: ApiAnswer): readonly Cause[] {
   const { details, message } = body as { details?: { causes?: readonly Cause[] }; message?: string };
   return status < 300 ? [] : (details?.causes ?? [{ field: "", message: message ?? "" }]);
 }
 
-/** Of an item that is there twice the server names the second, the others the list. */
+/** For a duplicate item the server names the second occurrence, while the other validators name the list. */
 function expectRefusal(answer: ApiAnswer, { path, says = "" }: Refusal): void {
   const problems = listProblems(answer);
   const isNamed = problems.some(

@@ -1,4 +1,4 @@
-/** Agents and operator in front of a real API server whose CustomResourceDefinitions are older than they are, as in a rollback. */
+/** Agents and operator with a real API server whose CustomResourceDefinitions are older than they are, as in a rollback. */
 import { afterAll, beforeAll, expect, jest, test } from "@jest/globals";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -26,7 +26,7 @@ const pair = buildGuestPair() as unknown as KubeObject & GuestPair;
 const { apiVersion } = pair;
 const { name, namespace = "" } = pair.metadata;
 
-/** Lacks some of what the first release lacks. */
+/** A CRD without some of the fields that were added after the first release. */
 function encodeEarlierDefinition(): KubeObject {
   const text = readFileSync(join(import.meta.dirname, "../../crds/guestpairs.yaml"), "utf8");
   const definition = parse(text.replace("devices|memory|", "devices|")) as KubeObject;
@@ -100,7 +100,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with the definit
       await sleep(100);
     }
     reporter.close();
-    await writes.at(-1); // If the last write was refused, too, this shows the server's words.
+    await writes.at(-1); // If the last write was refused, too, this shows the server's error.
     expect((await readPair())?.status?.sides).toMatchObject([{ state: "alone", faults: [{ component: "engine" }] }]);
   });
 

@@ -1,8 +1,8 @@
 /**
- * A candidate for leadership as a process of its own, for tests that kill and freeze it. Says on standard output, a line each time
- * it looks at itself, whether it leads for certain: `{"atMs":…,"isLeading":…}`; times are those of the machine's boot.
+ * A leader election candidate in a separate process, for tests that kill and freeze it. On each poll it prints whether
+ * it is certain to be the leader: `{"atMs":…,"isLeading":…}`. Times are relative to the host's boot.
  *
- * usage: node elector.ts KUBECONFIG IDENTITY TIMING     TIMING is JSON. SIGTERM ends it in order.
+ * usage: node elector.ts KUBECONFIG IDENTITY TIMING     TIMING is JSON. SIGTERM stops it gracefully.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Cluster } from "../../src/platform/kube/cluster.ts";

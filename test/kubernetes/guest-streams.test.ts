@@ -1,7 +1,7 @@
 /**
- * Screens and serial lines of guests through a real API server: what users with three kinds of rights get, and what they see when the
- * guest changes sides while they look. KubeVirt's streams are played on loopback; agents' reports are written by the test. The two
- * replicas of the operator have the rights that the chart gives them, and no others.
+ * VNC and serial consoles through a real API server, for users with three sets of permissions and across a takeover.
+ * KubeVirt's streams are faked on loopback, and the test writes the agents' reports. The two operator replicas have
+ * only the chart's permissions.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -43,10 +43,10 @@ const apiService = {
   name: "v1alpha1.subresources.twinrun.dev",
 };
 
-/** A stream as a person sees it. */
+/** A stream as a user sees it. */
 type Seen = {
   readonly socket: WebSocket;
-  /** Everything that came, text messages in brackets. */
+  /** All received data, with text messages in brackets. */
   readonly text: () => string;
   readonly ended: Promise<{ readonly code: number; readonly says: string }>;
 };
@@ -70,7 +70,7 @@ async function until(what: string, holds: () => boolean | Promise<boolean>): Pro
   const startedAtMs = performance.now();
   while (!(await holds())) {
     if (performance.now() - startedAtMs > patienceMs) {
-      throw new Error(`waited in vain until ${what}`);
+      throw new Error(`timed out waiting until ${what}`);
     }
     await sleep(50);
   }
@@ -86,7 +86,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
   let kubevirt: KubeVirtStreams;
   const stopping = new AbortController();
   const replicas: { readonly port: number; readonly stop: AbortController; readonly ended: Promise<void> }[] = [];
-  /** May look at screens and serial lines in `shop`, and nothing else anywhere. */
+  /** May open VNC and serial consoles in `shop`, and has no other permissions. */
   let alice: Cluster;
   /** Has Kubernetes' role `view`. */
   let bob: Cluster;
@@ -114,7 +114,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
       stop.abort();
     });
     await Promise.all(replicas.map(({ ended }) => ended));
-    // Whatever there is, if the beginning has failed.
+    // Some of these are missing if the setup failed.
     await (certificates as Certificates | undefined)?.stop();
     await (caches as ObjectCaches | undefined)?.stop();
     for (const cluster of [admin, operator, alice, bob] as readonly (Cluster | undefined)[]) {
@@ -145,7 +145,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
       return object === null ? [] : [object];
     });
 
-  /** Whoever asks this Service comes to loopback; the port is in the APIService. */
+  /** This Service resolves to loopback. The port is in the APIService. */
   async function createService(namespace: string, name: string): Promise<void> {
     const spec = { type: "ExternalName", externalName: "localhost" };
     await admin.apply({ apiVersion: "v1", kind: "Service", metadata: { name, namespace }, spec } as KubeObject, "test");
@@ -168,7 +168,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
     return streams;
   }
 
-  /** Everything that the chart makes for the operator's account and for users, and two processes without the reconciler. */
+  /** Everything that the chart creates for the operator's account and for users, and two processes without the reconciler. */
   async function startOperators(): Promise<void> {
     const kinds = ["ServiceAccount", "ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding", "APIService"];
     const objects = readObjects("config/kustomize/base/twinrun.yaml").filter(({ kind }) => kinds.includes(kind));
@@ -278,7 +278,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
     await runOn("node-a");
   }, startMsMax);
 
-  /** Leaves, and waits until the next user may come. */
+  /** Disconnects, and waits until the next user can connect. */
   async function leave({ socket, ended }: Seen): Promise<void> {
     socket.close();
     await ended;
@@ -289,7 +289,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
   }
 
   test(
-    "the right to the subresource opens it, and no other right is needed or enough",
+    "the permission on the subresource is necessary and sufficient",
     async () => {
       const seen = await open(alice, "screen");
       await until("the side's screen is there", () => seen.text().includes("shop/web-node-a vnc"));
@@ -307,7 +307,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
   );
 
   test(
-    "a serial line goes on at the other side, and a screen is told to come again",
+    "a serial console continues on the other side, and a VNC client is asked to reconnect",
     async () => {
       const [line, screen] = await Promise.all([open(alice, "serial"), open(alice, "screen")]);
       await until("the line is there", () => line.text().includes("shop/web-node-a console"));
@@ -336,7 +336,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
   );
 
   test(
-    "nobody is thrown out unasked, whichever replica he reaches, and who is thrown out learns by whom",
+    "a session is displaced only on request, on either replica, and its user learns by whom",
     async () => {
       const first = await open(alice, "serial");
       await until("the line is there", () => first.text() !== "");
@@ -376,7 +376,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("screens and seri
   }
 
   test(
-    "kubectl twinrun serial and screen go on after a takeover by themselves",
+    "kubectl twinrun serial and vnc resume automatically after a takeover",
     async () => {
       const kubeconfig = await writeUser("alice");
       const serial = startCommand(kubeconfig, "serial", "web", "-n", "shop");

@@ -1,4 +1,6 @@
-/** src/platform/kube when the API server is away, silent, restarted or has forgotten; and who leads meanwhile. */
+/**
+ * src/platform/kube and leader election when the API server is down, unresponsive, restarted or has compacted its history.
+ */
 import { afterAll, beforeAll, beforeEach, afterEach, describe, expect, test } from "@jest/globals";
 import { type ChildProcess, spawn } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -31,7 +33,7 @@ async function until(holds: () => boolean): Promise<void> {
 }
 
 let plane: ControlPlane;
-/** Not concerned by what happens to the swallower. */
+/** Unaffected by the faults injected at the proxy. */
 let direct: Cluster;
 
 describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API server", () => {
@@ -92,7 +94,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
       }
     });
 
-    test("goes on from where it was after the connection was cut, without listing again", async () => {
+    test("resumes after the connection was cut, without listing again", async () => {
       const { listedCount } = await follow();
       way.swallow = true;
       await direct.create(configMap("meanwhile"));
@@ -114,7 +116,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
     });
 
     test(
-      "after a restart of the API server has what there is, and tells it",
+      "has and reports the current objects after a restart of the API server",
       async () => {
         await follow();
         await restartApiServer();
@@ -126,7 +128,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
     );
 
     test(
-      "lists again when the server has forgotten, and tells the differences, deletions too",
+      "relists when its resource version has expired, and reports the differences, including deletions",
       async () => {
         await follow();
         const replaced = await direct.create(configMap("replaced"));
@@ -137,7 +139,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
         await direct.remove(refOf("replaced"));
         await direct.create(configMap("replaced"));
         await direct.create(configMap("new"));
-        // Its memory of events begins with its start.
+        // The watch cache is empty after a restart.
         await restartApiServer();
         await sleep(500);
         way.swallow = false;
@@ -198,7 +200,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
       await direct.remove({ kind: kindOf("coordination.k8s.io/v1", "Lease"), namespace: "default", name: "elected" });
     });
 
-    test("never lead both; the second one leads when the first was killed", async () => {
+    test("never both lead; the second one leads when the first was killed", async () => {
       const one = start("one");
       await until(() => leads(one));
       const other = start("other");
@@ -211,8 +213,8 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
       expect(gapMs).toBeGreaterThan(timing.leaseMs - timing.renewMs);
     });
 
-    test("change places at once when the first one ends in order", async () => {
-      // Nobody waits for the end of such a lease.
+    test("hand over at once when the first one stops gracefully", async () => {
+      // The lease is too long to expire during the test.
       const long = { leaseMs: 300_000, renewMs: 200_000 };
       const one = start("one", long);
       await until(() => leads(one));
@@ -226,7 +228,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
       expect(one.said.at(-1)).toEqual({ end: "stopped" });
     });
 
-    test("one that was frozen knows at its first look that it leads no more", async () => {
+    test("one that was frozen detects the lost leadership at its first check", async () => {
       const one = start("one");
       await until(() => leads(one));
       const other = start("other");
@@ -242,7 +244,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("with a real API 
     });
 
     test(
-      "an API server that is away ends leadership in time, and somebody leads after it",
+      "an API server outage ends leadership in time, and a leader is elected afterwards",
       async () => {
         const stop = new AbortController();
         let nowMs = 0;

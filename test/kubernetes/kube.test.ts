@@ -1,4 +1,4 @@
-/** src/platform/kube in front of a real API server. */
+/** src/platform/kube against a real API server. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
@@ -58,7 +58,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)(
       await plane.stop();
     }, startMsMax);
 
-    test("an object is made, read, applied, patched, replaced and removed", async () => {
+    test("an object is created, read, applied, patched, replaced and removed", async () => {
       const made = await cluster.create(configMap("a", { one: "1" }));
       expect(await cluster.read<ConfigMap>(refOf("a"))).toEqual(made);
       expect(await codeOf(cluster.create(configMap("a")))).toBe("AlreadyExists");
@@ -76,7 +76,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)(
       expect(await cluster.read(refOf("a"))).toBeUndefined();
     });
 
-    test("what the server refuses has a code and names the field", async () => {
+    test("a rejection has a code and names the field", async () => {
       const failure: unknown = await cluster.create(configMap("Bad_Name")).catch((error: unknown) => error);
       expect(hasKubeCode(failure, "Refused")).toBe(true);
       expect(failure).toMatchObject({ detail: { fields: [{ field: "metadata.name" }] } });
@@ -161,7 +161,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)(
       ).toBe("NotFound");
     });
 
-    test("a certificate is asked for, approved and signed through subresources", async () => {
+    test("a certificate is requested, approved and signed through subresources", async () => {
       const requests = kindOf("certificates.k8s.io/v1", "CertificateSigningRequest");
       type Request = KubeObject & { readonly spec: object; readonly status?: { readonly certificate?: string } };
       const pem = execFileSync("openssl", [
@@ -188,7 +188,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)(
       expect((await cluster.read<Request>(ref))?.status?.certificate).toBe(certificate);
     });
 
-    test("events are written in series, and what cannot be written hurts nobody", async () => {
+    test("events are written in series, and failed writes are harmless", async () => {
       const regarding = await cluster.create(configMap("told"));
       const recorder = new EventRecorder({ cluster, controller: "twinrun.dev/operator", instance: "pod-1" });
       const event = { regarding, reason: "FailedOver", action: "Failover", type: "Warning" } as const;
@@ -211,12 +211,12 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)(
       recorder.record({ ...event, note: "too late" });
     });
 
-    test("a command in a pod that is not there is refused like any other request, and is not begun in vain", async () => {
+    test("exec in a missing pod is refused like any other request, and is not started needlessly", async () => {
       expect(await codeOf(cluster.openPodStream(podCommand))).toBe("NotFound");
       expect(await codeOf(cluster.openPodStream(podCommand, { signal: AbortSignal.abort() }))).toBe("Aborted");
     });
 
-    test("an account without rights is Forbidden, one without a token Unauthorized", async () => {
+    test("an account without permissions is Forbidden, one without a token Unauthorized", async () => {
       const other = await plane.authority.issue({ name: "nobody", subject: "/CN=nobody" });
       const nobody = Cluster.fromKubeconfig(plane.writeKubeconfig("nobody", other));
       expect(await codeOf(nobody.list(configMaps))).toBe("Forbidden");

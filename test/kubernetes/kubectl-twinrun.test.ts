@@ -1,6 +1,6 @@
 /**
- * kubectl twinrun against a real API server, started by kubectl as its plugin. Objects of KubeVirt and of the operator are written
- * by the test: their definitions are open ones, and what an operator would do is done by hand.
+ * kubectl twinrun, started as a kubectl plugin against a real API server. The test writes the objects of KubeVirt and
+ * the operator, with schemaless CRDs, and performs the operator's steps itself.
  */
 import { afterAll, beforeAll, describe, expect, jest, test } from "@jest/globals";
 import { spawn, spawnSync } from "node:child_process";
@@ -28,7 +28,7 @@ type Json = Readonly<Record<string, unknown>>;
 
 const root = join(import.meta.dirname, "../..");
 const startMsMax = 180_000;
-// Each test starts kubectl and the plugin several times, which takes seconds on a machine that has other things to do.
+// Each test starts kubectl and the plugin several times, which takes seconds on a busy host.
 jest.setTimeout(startMsMax);
 const remedy = findRemedy(["etcd", "kube-apiserver", "kubectl"]);
 if (remedy !== undefined) {
@@ -47,7 +47,7 @@ const environment = (): NodeJS.ProcessEnv => ({
   PATH: `${bin}:${process.env["PATH"] ?? ""}`,
 });
 
-/** As a person types it; without blocking, for the test itself plays the kubelet. */
+/** Runs asynchronously, because the test also serves as the fake kubelet. */
 const kubectl = (...args: string[]): Promise<Ran> => startKubectl(...args).ended;
 
 function startKubectl(...args: string[]): { readonly ended: Promise<Ran>; readonly readSaid: () => string } {
@@ -91,7 +91,7 @@ const setStatus = (path: string, object: ResourceObject): Promise<Json> =>
     applyPatch,
   );
 
-/** A definition that takes everything: it stands for KubeVirt's. */
+/** Creates a schemaless stand-in for a KubeVirt CRD. */
 function defineOpen(plural: string, kind: string): Promise<Json> {
   const group = "kubevirt.io";
   const schema = { openAPIV3Schema: { type: "object", "x-kubernetes-preserve-unknown-fields": true } };
@@ -184,7 +184,7 @@ async function createWorkload(plural: string, component: string, args: readonly 
 const replicas = (count: number): Json => ({ replicas: count, readyReplicas: count, observedGeneration: 1 });
 
 async function createInstallation(): Promise<void> {
-  // There is no controller manager to make it.
+  // There is no controller manager to create it.
   await send("POST", "/api/v1/namespaces/twinrun/serviceaccounts", { metadata: { name: "default" } });
   await createNode("node-a");
   await createNode("node-b");
@@ -239,7 +239,7 @@ async function createEvent(reason: string, note: string, name = "web"): Promise<
   });
 }
 
-/** The operator's part of a request: it sees the annotation, takes it away, and says how it went. */
+/** Acts as the operator: waits for the request annotation, removes it, and reports the outcome. */
 async function answerRequest(annotation: string, answer: () => Promise<void>): Promise<string> {
   for (;;) {
     const { metadata } = (await send("GET", `${vmPath}/web`)) as {
@@ -260,7 +260,7 @@ async function answerRequest(annotation: string, answer: () => Promise<void>): P
   }
 }
 
-/** Since when the node is in maintenance, as soon as it is. */
+/** Waits until the node is in maintenance, and returns the start time. */
 async function readMark(node: string): Promise<string> {
   for (;;) {
     const { metadata } = (await send("GET", `/api/v1/nodes/${node}`)) as {
@@ -293,7 +293,7 @@ async function readMark(node: string): Promise<string> {
     rmSync(bin, { recursive: true, force: true });
   }, startMsMax);
 
-  test("says that Twinrun is missing before it is installed, and doctor what to do", async () => {
+  test("reports that Twinrun is not installed, and doctor shows the fix", async () => {
     const status = await twinrun("status", "-n", "shop");
     expect(status).toMatchObject({ status: 1, out: "" });
     expect(status.said).toContain("protectedvms (twinrun.dev/v1alpha1)");
@@ -384,7 +384,7 @@ async function readMark(node: string): Promise<string> {
       ]);
     });
 
-    test("describe shows what all of them say", async () => {
+    test("describe combines all related objects", async () => {
       const { out, status } = await twinrun("describe", "web", "-n", "shop");
       expect(status).toBe(0);
       expect(out).toMatch(/^Name: +web$/m);
@@ -394,7 +394,7 @@ async function readMark(node: string): Promise<string> {
       expect(out).toMatch(/Normal +Protected +protectedvm\/web +the standby on node-b is in sync$/m);
     });
 
-    test("recovery lists the points of a guest, and reports on all; doctor looks at their DRPolicy", async () => {
+    test("recovery lists the points of a guest, and reports on all; doctor checks their DRPolicy", async () => {
       const disasterRecovery = { policyRef: { name: "far-away" } };
       const kept = { ...buildProtectedVm({ disasterRecovery }), metadata: { name: "kept", namespace: "shop" } };
       await send("POST", vmPath, kept);
@@ -442,7 +442,7 @@ async function readMark(node: string): Promise<string> {
       );
     });
 
-    test("protect checks first, and says each obstacle with its remedy", async () => {
+    test("protect checks first, and lists each blocker with its remedy", async () => {
       await createVirtualMachine("gamer", {
         domain: { devices: { gpus: [{ name: "a" }], filesystems: [{ name: "b", virtiofs: {} }] } },
         volumes: [{ name: "system", persistentVolumeClaim: { claimName: "gone" } }],
@@ -466,7 +466,7 @@ async function readMark(node: string): Promise<string> {
       );
     });
 
-    test("protect makes a ProtectedVM, after a dry run that makes none; unprotect takes it away", async () => {
+    test("protect creates a ProtectedVM, but not in a dry run; unprotect deletes it", async () => {
       await createVirtualMachine("db", {});
       const args = ["db", "-n", "shop", "--nodes", "node-b,node-a", "--max-added-latency", "80ms", "--allow-restart"];
       const dry = await twinrun("protect", ...args, "--dry-run");
@@ -488,7 +488,7 @@ async function readMark(node: string): Promise<string> {
       expect((await plane.admin.send("GET", `${vmPath}/db`)).status).toBe(404);
     });
 
-    test("protect --wait tells what happens until it is ready", async () => {
+    test("protect --wait reports progress until it is ready", async () => {
       await createVirtualMachine("mail", {});
       const selector = ["--selector", "kubevirt.io/schedulable=true"];
       const waiting = startKubectl("twinrun", "protect", "mail", "-n", "shop", ...selector, "--wait");
@@ -556,7 +556,7 @@ async function readMark(node: string): Promise<string> {
       expect(refused.said).toContain("the standby is not in sync");
     });
 
-    test("switchover that nobody answers ends in time and says how to take it back", async () => {
+    test("switchover times out without a response, and shows how to withdraw the request", async () => {
       const late = await twinrun("switchover", "web", "-n", "shop", "--to", "node-a", "--timeout", "1500ms");
       expect(late).toMatchObject({ status: 4 });
       expect(late.said).toContain("kubectl annotate pvm -n shop web twinrun.dev/switchover-to-");
@@ -565,7 +565,7 @@ async function readMark(node: string): Promise<string> {
       });
     });
 
-    test("failover asks first, and tells how long the guest stood still", async () => {
+    test("failover asks for confirmation, and reports how long the VM was paused", async () => {
       expect(await twinrun("failover", "web", "-n", "shop")).toMatchObject({ status: 3 });
       const lastFailover = { cause: "asked for", at: "2026-01-31T08:30:00Z", durationMs: 35, epoch: 41 };
       const asked = answerRequest("twinrun.dev/failover-from", async () => {
@@ -615,7 +615,7 @@ async function readMark(node: string): Promise<string> {
       expect(await twinrun("maintenance", "node-b", "stop")).toMatchObject({ status: 2 });
     });
 
-    test("an override needs a reason and a word, says who asks, and ends with the operator's", async () => {
+    test("an override needs a reason and confirmation, records the user, and ends with the operator's response", async () => {
       const force = ["failover", "web", "-n", "shop", "--force-owner", "node-a"];
       expect(await twinrun(...force, "--yes")).toMatchObject({ status: 2 });
       const because = [...force, "--reason", "the other site burnt down"];
@@ -639,7 +639,7 @@ async function readMark(node: string): Promise<string> {
       });
     });
 
-    test("doctor finds nothing to mend, and warns of what is less than it could be", async () => {
+    test("doctor finds no failures, and warns of suboptimal settings", async () => {
       const { out, status } = await twinrun("doctor", "-o", "wide");
       expect({ status, failures: out.match(/FAIL.*/g) }).toEqual({ status: 0, failures: null });
       expect(out).toMatch(/WARN {2}QuorumStore:/);
@@ -648,7 +648,7 @@ async function readMark(node: string): Promise<string> {
       expect(out).toMatch(/ok {4}HookAdmission: .*Sidecar/);
     });
 
-    test("doctor exits with 1 for what must be mended, and tells programs", async () => {
+    test("doctor exits with 1 on a failure, and has machine-readable output", async () => {
       await setStatus(
         `${vmPath}/web`,
         buildProtectedVm(
@@ -699,7 +699,7 @@ async function readMark(node: string): Promise<string> {
       });
     });
 
-    test("import uses what an earlier one has filled as it is, and nothing that a pod uses", async () => {
+    test("import reuses the volumes of an earlier import, unless a pod uses them", async () => {
       const directory = mkdtempSync(join(tmpdir(), "twinrun-import-"));
       try {
         writeFileSync(join(directory, "disk.raw"), Buffer.alloc(2 ** 20, 1));
@@ -729,7 +729,7 @@ async function readMark(node: string): Promise<string> {
       }
     });
 
-    test("logs makes a tar of objects, events and logs, without any secret", async () => {
+    test("support-bundle creates a tar of objects, events and logs, without any secret", async () => {
       const directory = mkdtempSync(join(tmpdir(), "twinrun-bundle-"));
       try {
         const made = await twinrun("logs", "-f", join(directory, "a.tar"));
@@ -760,7 +760,7 @@ async function readMark(node: string): Promise<string> {
       expect(JSON.parse(out)).toMatchObject({ kubevirt: "v1.9.0", operator: `0.1.0 (${image})` });
     });
 
-    test("kubectl and shells are told what could come next", async () => {
+    test("completion works for kubectl and shells", async () => {
       const completed = await kubectl("__complete", "twinrun", "switchover", "-n", "shop", "");
       expect(completed.out.split("\n")).toContain("web");
       expect((await kubectl("__complete", "twinrun", "sw")).out).toContain("switchover\t");
@@ -773,7 +773,7 @@ async function readMark(node: string): Promise<string> {
       expect((await kubectl("plugin", "list")).out).toContain(join(bin, "kubectl-twinrun"));
     });
 
-    test("who may read only the own namespace is told what is not shown", async () => {
+    test("a user limited to one namespace sees a note on what is omitted", async () => {
       await send("POST", "/apis/rbac.authorization.k8s.io/v1/namespaces/shop/rolebindings", {
         metadata: { name: "tenant" },
         roleRef: { apiGroup: "rbac.authorization.k8s.io", kind: "Role", name: "tenant" },
@@ -801,7 +801,7 @@ async function readMark(node: string): Promise<string> {
     });
   });
 
-  test("says that no server answers, and exits with 5", async () => {
+  test("reports an unreachable server, and exits with 5", async () => {
     const kubeconfig = join(bin, "nowhere.kubeconfig");
     spawnSync("sh", ["-c", `sed 's#https://[^"]*#https://127.0.0.1:1#' "$0" > "$1"`, plane.kubeconfigPath, kubeconfig]);
     const nowhere = await twinrun("status", "--kubeconfig", kubeconfig);
@@ -811,7 +811,7 @@ async function readMark(node: string): Promise<string> {
   });
 });
 
-/** Only what the API server asks for a pod's log. */
+/** Starts a fake kubelet that serves only pod logs. */
 async function startKubelet(): Promise<Server> {
   const { certPath, keyPath } = await plane.authority.issue({
     name: "kubelet",

@@ -1,4 +1,4 @@
-/** The quorum's records in Leases of a real API server: the contract of every store, races, lost answers, rights. */
+/** The quorum's records in Leases of a real API server: the contract of every store, races, lost responses, permissions. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -20,7 +20,7 @@ import { create, createAccount, mountToken } from "../lab/kubernetes/service-acc
 
 const namespace = "twinrun";
 const startMsMax = 180_000;
-/** For a machine that has other things to do. */
+/** Long timeouts, for a busy host. */
 const patient = { attemptTimeoutMs: 10_000, timeoutMs: 20_000 } as const;
 const writer = new URL("../fixtures/quorum/lease-store-writer.ts", import.meta.url).pathname;
 
@@ -64,7 +64,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("Leases of a real
 
   describeRecordStore("as every store", () => Promise.resolve(openStore()), false);
 
-  test("people see the owner as the holder", async () => {
+  test("the Lease shows the owner as its holder", async () => {
     const store = openStore();
     await store.compareAndSet("seen-1a2b3c4d", undefined, aRecord({ guest: "seen-1a2b3c4d", owner: "node-1" }));
     const path = `/apis/coordination.k8s.io/v1/namespaces/${namespace}/leases/guest-seen-1a2b3c4d`;
@@ -88,7 +88,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("Leases of a real
     await store.close();
   });
 
-  test("a Lease that somebody deleted is not made anew by a change of it", async () => {
+  test("an update does not recreate a deleted Lease", async () => {
     const store = openStore();
     const created = await store.compareAndSet("gone", undefined, aRecord({ guest: "gone" }));
     await plane.admin.send("DELETE", `/apis/coordination.k8s.io/v1/namespaces/${namespace}/leases/guest-gone`);
@@ -99,7 +99,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("Leases of a real
     await store.close();
   });
 
-  test("an answer lost on every way is unknown, and a later read shows that it was stored", async () => {
+  test("the outcome is unknown if every response is lost, and a later read shows that it was stored", async () => {
     const way = await openSwallower(plane.url);
     const store = openStore({ url: way.url, timing: { attemptTimeoutMs: 1_000, timeoutMs: 2_000 } });
     await store.read("warm");
@@ -112,9 +112,9 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("Leases of a real
     await store.close();
   });
 
-  test("a connection that died without a word is given up, with those that idle beside it", async () => {
+  test("a silently dead connection is dropped, together with the idle ones", async () => {
     const way = await openSwallower(plane.url);
-    // One after the other, they would take all the time there is.
+    // Trying each in turn would use up the timeout.
     const store = openStore({ url: way.url, timing: { attemptTimeoutMs: 3_000, timeoutMs: 12_000 } });
     await Promise.all(["a", "b", "c", "d"].map((guest) => store.read(guest)));
     way.freeze();
@@ -125,20 +125,20 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("Leases of a real
     await store.close();
   });
 
-  test("nobody there: certainly not stored", async () => {
+  test("without a server the write is known to have failed", async () => {
     const store = openStore({ url: "https://127.0.0.1:1", timing: { attemptTimeoutMs: 100, timeoutMs: 200 } });
     expect(await codeOf(store.compareAndSet("g", undefined, aRecord()))).toBe("StoreUnavailable");
     await store.close();
   });
 
-  test("an account without the right hears what it lacks", async () => {
+  test("the error names an account's missing permission", async () => {
     const poor = await mountToken(plane, { namespace, account: "nobody" }, join(directory, "nobody"));
     const store = openStore({ mounted: poor });
     await expect(store.read("g")).rejects.toThrow(/403.*cannot get resource "leases"/);
     await store.close();
   });
 
-  test("a token that is replaced is taken up when the server does not take the old one any more", async () => {
+  test("a rotated token is loaded when the server rejects the old one", async () => {
     const rotated = await mountToken(plane, { namespace, account: "twinrun-quorum" }, join(directory, "rotated"));
     const right = join(account, "token");
     writeFileSync(join(rotated, "token"), "not.a.token");
@@ -156,7 +156,7 @@ type WriterCounts = { readonly stored: number; readonly conflicts: number };
 
 type Writer = { readonly ready: Promise<unknown>; readonly begin: () => Promise<WriterCounts> };
 
-/** It begins when it is told to, so that several begin together. */
+/** The writer waits for a signal, so that several start together. */
 function startWriter({ name, guest, changes }: WriterWish): Writer {
   const args = [writer, plane.url, account, guest, name, String(changes)];
   const child = spawn(process.execPath, args, { stdio: ["pipe", "pipe", "inherit"] });

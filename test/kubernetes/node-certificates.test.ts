@@ -1,4 +1,4 @@
-/** The certificates of an installation in front of a real API server, with tokens as real pods get them. */
+/** The certificates of an installation on a real API server, with tokens as real pods get them. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, jest, test } from "@jest/globals";
 import { spawn } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
@@ -38,7 +38,7 @@ import {
 } from "../lab/kubernetes/service-accounts.ts";
 
 const startMsMax = 180_000;
-/** For a machine that has other things to do. */
+/** Long enough for a busy host. */
 jest.setTimeout(startMsMax);
 const dayMs = 86_400_000;
 const patienceMs = 60_000;
@@ -89,7 +89,7 @@ function openCluster(mounted: string): Cluster {
   return cluster;
 }
 
-/** As whom an agent on this node comes. */
+/** Connects with the identity of this node's agent. */
 async function openAgent(node: string, account = "twinrun-agent"): Promise<Cluster> {
   const name = `${account}-${node}`;
   const pod = await createPod(plane, { namespace, name, account, node });
@@ -128,7 +128,7 @@ async function waitFor<T>(what: string, read: () => Promise<T | undefined>): Pro
   }
 }
 
-/** Whether two peers with these files take each other. */
+/** Checks whether two peers with these files accept each other. */
 async function connect(server: NodeCertificate, client: NodeCertificate): Promise<boolean> {
   const [ofServer, ofClient] = await Promise.all([server, client].map(({ files }) => TlsCredentials.open(files)));
   let settle: (isTaken: boolean) => void = () => undefined;
@@ -197,7 +197,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
   }, startMsMax);
 
   describe("a node", () => {
-    test("gets a certificate for itself, and two of them take each other", async () => {
+    test("gets a certificate for itself, and two of them accept each other", async () => {
       startOperator();
       const [one, other] = await Promise.all([startAgent("node-1"), startAgent("node-2")]);
       const credentials = await TlsCredentials.open(one.files);
@@ -248,7 +248,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
       expect((await readRequestStatus(made)).certificate).toBeUndefined();
     });
 
-    test("is not let at the authority's key", async () => {
+    test("cannot read the CA's key", async () => {
       startOperator();
       await waitFor("authority", () => readSecret("twinrun-ca"));
       const agent = await openAgent("node-1");
@@ -271,7 +271,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
     });
   });
 
-  test("a revocation reaches nodes, quorum and vault, and a time in its place brings new keys", async () => {
+  test("a revocation reaches nodes, quorum and vault, and replacing it with a timestamp issues new keys", async () => {
     const secrets = `/api/v1/namespaces/${namespace}/secrets`;
     const data = { "tls.crt": "", "tls.key": "" };
     await create(plane, secrets, {
@@ -345,8 +345,8 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
     }
   });
 
-  describe("the authority", () => {
-    test("is made once by many operators that start together", async () => {
+  describe("the CA", () => {
+    test("is created once by many operators that start together", async () => {
       const many = Array.from({ length: 4 }, () => startOperator());
       await Promise.all(many.map((one) => one.keep()));
       const authorities = readCertificates(await readBundle());
@@ -374,7 +374,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
       expect(await versions()).toEqual(before);
     });
 
-    test("a certificate that somebody deleted or damaged is made anew", async () => {
+    test("a certificate that somebody deleted or damaged is recreated", async () => {
       const started = startOperator();
       await started.keep();
       const path = `/api/v1/namespaces/${namespace}/secrets`;
@@ -388,7 +388,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
       expect(textOf(await readSecret("twinrun-operator-tls"), "tls.key")).toContain("PRIVATE KEY");
     });
 
-    test("that is damaged is not replaced, and it is said", async () => {
+    test("is reported and not replaced if it is damaged", async () => {
       const started = startOperator();
       await started.keep();
       const patch = { body: { data: { "tls.key": "AAAA" } }, type: "application/merge-patch+json" };
@@ -396,10 +396,10 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
       await expect(started.keep()).rejects.toMatchObject({ detail: { code: "AuthorityDamaged" } });
     });
 
-    test("is rotated while any two nodes take each other at every step", async () => {
+    test("is rotated while any two nodes accept each other at every step", async () => {
       let aheadMs = 0;
       const nowMs = (): number => Date.now() + aheadMs;
-      // The operator's clock is turned; the nodes' is not, so that they renew for the authority's sake alone.
+      // Only the operator's clock is advanced, so that the nodes renew only because of the CA rotation.
       const started = startOperator({ nowMs });
       const [one, other] = await Promise.all([startAgent("node-1"), startAgent("node-2")]);
       const first = present(readCertificate(await readBundle()), "authority");
@@ -460,7 +460,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
       expect(isIssuedBy(quorumPem, textOf({ ...backup, metadata }, "tls.crt"))).toBe(true);
     });
 
-    test("a person may ask for another one", async () => {
+    test("is rotated on a user's request", async () => {
       const started = startOperator();
       await started.keep();
       await askForRotation();
@@ -471,7 +471,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
       expect(annotations["twinrun.dev/rotate-authority"]).toBeUndefined();
     });
 
-    test("is waited for where cert-manager is to make it", async () => {
+    test("is awaited if cert-manager issues it", async () => {
       const started = startOperator({ isOfCertManager: true });
       await expect(started.keep()).rejects.toMatchObject({
         detail: { code: "AuthorityMissing", secret: "twinrun-ca" },
@@ -489,7 +489,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
       expect(textOf(await readSecret("twinrun-ca"), "tls.crt")).toBe(certPem);
     });
 
-    test("of cert-manager's making signs, and stays as it is", async () => {
+    test("from cert-manager is used for signing and never modified", async () => {
       const started = startOperator();
       await started.keep();
       const secret = present(await readSecret("twinrun-ca"), "secret");
@@ -506,7 +506,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
     });
   });
 
-  test("etcd of the chart gets certificates of an authority of its own, with its Services' addresses", async () => {
+  test("etcd of the chart gets certificates from its own CA, with its Services' addresses", async () => {
     const labels = { "app.kubernetes.io/name": "twinrun", "app.kubernetes.io/component": "etcd" };
     await create(plane, `/api/v1/namespaces/${namespace}/services`, {
       metadata: { name: "twinrun-etcd-0", labels },
@@ -547,7 +547,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("certificates on 
   });
 });
 
-/** As a person does it. */
+/** Requests a rotation as a user does. */
 async function askForRotation(): Promise<void> {
   const body = { metadata: { annotations: { "twinrun.dev/rotate-authority": "now" } } };
   const path = `/api/v1/namespaces/${namespace}/secrets/twinrun-ca`;
@@ -559,7 +559,7 @@ type RequestStatus = {
   readonly conditions?: readonly { readonly type: string; readonly reason?: string; readonly message?: string }[];
 };
 
-/** The name of a request for the certificate of `node`, made by whoever `cluster` speaks for. */
+/** Requests the certificate of `node` with the identity of `cluster`, and returns the request's name. */
 async function askFor(cluster: Cluster, node: string): Promise<string> {
   count += 1;
   const name = `asked-${count}`;

@@ -1,6 +1,6 @@
 /**
- * The operator's process in front of a real API server. KubeVirt, CDI and the agents are played by the test, one step at a
- * time: what is tried here is what the operator writes, and that the server takes it. Its decisions are in test/scenario.
+ * The operator process against a real API server. The test fakes KubeVirt, CDI and the agents step by step, and checks
+ * the operator's writes and that the server accepts them. test/scenario covers its decisions.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -29,7 +29,7 @@ import { asRestored } from "../fixtures/cluster/restored-object.ts";
 
 const root = resolve(import.meta.dirname, "../..");
 const startMsMax = 300_000;
-/** Twenty lives of an operator on a busy machine. */
+/** Enough for twenty operator restarts on a busy host. */
 const patienceMs = 150_000;
 
 type Stored = KubeObject & { readonly spec?: Json; readonly status?: Json };
@@ -134,7 +134,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
     const startedAtMs = performance.now();
     while (!(await holds())) {
       if (performance.now() - startedAtMs > patienceMs) {
-        throw new Error(`waited in vain; the operator said:\n${said.split("\n").slice(-20).join("\n")}`);
+        throw new Error(`timed out; operator output:\n${said.split("\n").slice(-20).join("\n")}`);
       }
       await sleep(50);
     }
@@ -217,7 +217,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
     await cluster.applyStatus(intent, `twinrun-agent-${node}`);
   }
 
-  /** Volumes and instances are there, and agents say that all is well. */
+  /** Volumes and VMIs exist, and the agents report a healthy pair. */
   async function bringUp(
     name: string,
     { guest, marks: [first, second] }: Awaited<ReturnType<typeof applySample>>,
@@ -247,7 +247,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
   }
 
   test(
-    "a SplitSitePair says whether its sites have nodes, and says it again when that changes",
+    "a SplitSitePair reports whether its sites have nodes, and follows changes",
     async () => {
       startOperator();
       const label = async (node: string, site: string | null): Promise<void> => {
@@ -323,7 +323,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       expect((await read(protectedVms, "shop", "kept"))?.status).toMatchObject({
         disasterRecovery: { policy: "far-away", newestPoint: "2026-01-31T08:29:20Z", points: courierStatus.points },
       });
-      // A guest that does not run yet is not late, so the policy says Fresh before it has heard of the point.
+      // A guest that is not running yet cannot violate its RPO, so the policy is Fresh before the point is reported.
       await until(async () => {
         const policy = await cluster.read<Stored>({ kind: drPolicies, name: "far-away" });
         return policy?.status?.["oldestPointSeconds"] !== undefined;
@@ -334,7 +334,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
         oldestPointSeconds: 95,
       });
 
-      // GitOps applies the same policy again, which changes neither it nor what the agents are told.
+      // GitOps applies the same policy again, which changes neither it nor the agents' configuration.
       const told = (await read(pairs, "twinrun", kept.guest))?.spec?.["recovery"];
       const again = await applyPolicy();
       expect([again.metadata.generation, again.spec]).toEqual([1, applied.spec]);
@@ -344,7 +344,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       await cluster.remove({ kind: drPolicies, name: "far-away" });
       await waitForCondition("kept", "RecoveryPointFresh", "PolicyNotFound");
       await until(async () => (await readEntries()).length === 0);
-      // What the engines have recorded is not thrown away for that.
+      // The engines' recorded changes are retained.
       expect((await read(pairs, "twinrun", kept.guest))?.spec).toHaveProperty("recovery");
       const ref = { kind: protectedVms, namespace: "shop", name: "kept" };
       await cluster.patch(ref, { spec: { disasterRecovery: null } });
@@ -356,7 +356,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
   );
 
   test(
-    "makes a guest of the sample, follows it, moves it, and takes it away again",
+    "creates the sample's guest, tracks it, moves it, and deletes it",
     async () => {
       startOperator();
       const guest = await applySample("web");
@@ -364,7 +364,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       expect(await (await fetch("http://127.0.0.1:7197/readyz")).text()).toBe("ok\n");
       expect((await fetch("http://127.0.0.1:7197/metrics")).status).toBe(404);
       await waitFor(secrets, "twinrun", "twinrun-operator-tls");
-      // Without a certificate of ours nothing is said.
+      // There is no response without a Twinrun certificate.
       await expect(fetch("https://127.0.0.1:7198/metrics")).rejects.toThrow();
       await until(() => said.includes('"port":7196'));
       await expect(fetch("https://127.0.0.1:7196/apis")).rejects.toThrow();
@@ -458,7 +458,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
   );
 
   test(
-    "the status repeats what the pod of an instance says",
+    "the status includes the message of a VMI's pod",
     async () => {
       startOperator();
       const guest = await applySample("broken");
@@ -489,7 +489,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
   );
 
   test(
-    "an instance that was given back ends when its node is drained",
+    "a released VMI stops when its node is drained",
     async () => {
       startOperator();
       const place = { namespace: "shop", name: "former" };
@@ -516,7 +516,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
   );
 
   test(
-    "an operator that has lost the lead waits for it again, and does not end",
+    "an operator that has lost leadership becomes a candidate again instead of exiting",
     async () => {
       const child = startOperator();
       const lease = { kind: leases, namespace: "twinrun", name: "twinrun-operator" };
@@ -555,14 +555,14 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
       await report(cache.guest, "node-a", { role: "fenced", state: "fenced", term: 2, primaryNode: "node-b" });
       await report(cache.guest, "node-b", { role: "primary", term: 2, primaryNode: "node-b" });
       await waitForCondition("cache", "PlacementMet", "Met");
-      // Whoever looks sees the same group, once it has looked again.
+      // Every member shows the same group after its next reconcile.
       for (const name of ["db", "cache"]) {
         await until(async () => {
           const group = (await read(protectedVms, "shop", name))?.status?.["group"] as ProtectedVmStatus["group"];
           return group?.members.every(({ primary }) => primary === "node-b") === true;
         });
         const seen = (await read(protectedVms, "shop", name))?.status?.["group"] as ProtectedVmStatus["group"];
-        // The oldest comes first, in whole seconds: which of the two that is chance says.
+        // Sorted by age in whole seconds, so either of the two may come first.
         const members = seen?.members.toSorted((one, other) => one.name.localeCompare(other.name));
         expect({ ...seen, members }).toEqual({
           name: "shop",
@@ -584,7 +584,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
   );
 
   test(
-    "guests that come in the same moment get ports of their own, and nothing fails on the way",
+    "guests that are created simultaneously get distinct ports, without errors",
     async () => {
       startOperator();
       said = "";
@@ -602,7 +602,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
   );
 
   test(
-    "makes no new copy where a disk failed again and again, until somebody clears it",
+    "creates no replica on a repeatedly failing disk until a user clears the fault",
     async () => {
       startOperator();
       const guest = await applySample("worn");
@@ -655,13 +655,13 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
   );
 
   test(
-    "an operator that dies after every action comes to the same end",
+    "an operator that dies after every action reaches the same state",
     async () => {
       const file = join(directory, "fail-point");
       const environment = { TWINRUN_FAIL_POINTS: "1", TWINRUN_FAIL_POINT_FILE: file };
       const state = { isOver: false };
       let deaths = 0;
-      // It leaves its lead behind each time; nobody waits 15 s for the end of a lease here.
+      // Each crash leaves the leader Lease held. This avoids waiting 15 s for it to expire.
       const lives = (async (): Promise<void> => {
         while (!state.isOver) {
           writeFileSync(file, deaths < 12 ? "any\n" : "none\n");
@@ -685,7 +685,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the operator in 
   );
 
   test(
-    "what the server refuses is said in the status, in its words, and tried again",
+    "a write that the server rejects is reported in the status with its error, and retried",
     async () => {
       startOperator();
       const quota: KubeObject & { spec: Json } = {

@@ -1,4 +1,4 @@
-/** The quorum's processes with their records in Leases of a real API server, and an agent's way to find them. */
+/** The quorum's processes with their records in Leases of a real API server, and their discovery by agents. */
 import { afterAll, beforeAll, expect, jest, test } from "@jest/globals";
 import { spawn, type ChildProcess } from "node:child_process";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";
@@ -58,7 +58,7 @@ function startReplica(name: string): Promise<Replica> {
   });
 }
 
-/** As the engine of this node asks, patiently. */
+/** Sends a request as this node's engine, with a long timeout. */
 async function ask<T>(
   node: string,
   ports: readonly number[],
@@ -184,7 +184,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the quorum on Ku
     await next.stop();
   });
 
-  test("while the API server is away nothing is granted and the replica is not ready", async () => {
+  test("while the API server is down nothing is granted and the replica is not ready", async () => {
     const replica = await startReplica("third");
     await waitUntil("it is ready", () => isReady(replica));
     await plane.stop();
@@ -197,7 +197,7 @@ describeWith(["etcd", "kube-apiserver"], import.meta.filename)("the quorum on Ku
   });
 });
 
-/** Whether somebody without a certificate gets as much as a byte. */
+/** Checks whether a client without a certificate receives any data. */
 function isLetIn(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect({ host: "127.0.0.1", port, rejectUnauthorized: false });

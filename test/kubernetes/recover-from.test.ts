@@ -1,7 +1,6 @@
 /**
- * A guest that comes back from a vault, in front of a real API server, its volume controller, and with the rights that the chart
- * gives the operator. What the kubelet does is played: pods end when the test says so. Decisions are in test/scenario, filling in
- * src/transfer/volume.
+ * Recovery from a vault, with a real API server and volume controller and the chart's operator permissions. The test
+ * fakes the kubelet and decides when pods finish. test/scenario covers the decisions, src/transfer/volume the filling.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -86,7 +85,7 @@ describeWith(programs, import.meta.filename)("a guest that comes back from a vau
     }
     await addNode(cluster, { name: "node-a", address: "10.1.0.1", memory: "8Gi", namespace: "twinrun" });
     await addNode(cluster, { name: "node-b", address: "10.1.0.2", memory: "8Gi", namespace: "twinrun" });
-    // The controller manager takes a node that says nothing for lost.
+    // The controller manager marks a node without heartbeats as NotReady.
     heartbeats = setInterval(() => void Promise.all(["node-a", "node-b"].map(beat)).catch(() => undefined), 5_000);
     await startOperator();
   }, startMsMax);
@@ -114,7 +113,7 @@ describeWith(programs, import.meta.filename)("a guest that comes back from a vau
   const read = (kind: ResourceKind, namespace: string | undefined, name: string): Promise<Stored | undefined> =>
     cluster.read<Stored>({ kind, namespace, name });
 
-  /** With the certificate for the vault in a Secret, and no more rights than the chart has. */
+  /** With the certificate for the vault in a Secret, and no more permissions than the chart has. */
   async function startOperator(): Promise<void> {
     const endpoint = `127.0.0.1:${vault.port}`;
     const chart = renderChart({ vault: { endpoint, tlsSecret: "vault-operator" } });
@@ -159,7 +158,7 @@ describeWith(programs, import.meta.filename)("a guest that comes back from a vau
     const startedAtMs = performance.now();
     while (!(await holds())) {
       if (performance.now() - startedAtMs > patienceMs) {
-        throw new Error(`waited in vain; the operator said:\n${said.split("\n").slice(-20).join("\n")}`);
+        throw new Error(`timed out; operator output:\n${said.split("\n").slice(-20).join("\n")}`);
       }
       await sleep(50);
     }
@@ -190,7 +189,7 @@ describeWith(programs, import.meta.filename)("a guest that comes back from a vau
       },
     } as KubeObject);
 
-  /** As a provisioner and a kubelet do: the claim gets a volume, and the pod ends well. Returns the volume's name. */
+  /** As a provisioner and a kubelet do: the claim gets a volume, and the pod succeeds. Returns the volume's name. */
   async function fill(guest: string): Promise<string> {
     const wanted = new RegExp(`^recovery-${guest}-[0-9a-f]{8}-[0-9a-f]{8}$`);
     const { metadata, spec } = await waitFor(claims, "twinrun", wanted);
