@@ -1,4 +1,4 @@
-/** The rules of who may import whom, tried on a small tree with one wrong import for each kind of rule, and on one without. */
+/** Tests of the import rules, on a valid tree and on one with a violation of each kind of rule. */
 import { afterAll, beforeAll, expect, test } from "@jest/globals";
 import { spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -12,7 +12,7 @@ const { default: rules } = (await import(config)) as {
   readonly default: { readonly forbidden: readonly { readonly name: string }[] };
 };
 
-/** What each file imports: files of the tree by their paths, and packages. */
+/** The imports of each file: paths within the tree, and packages. */
 type Tree = Readonly<Record<string, readonly string[]>>;
 
 const rightTree: Tree = {
@@ -29,7 +29,7 @@ const rightTree: Tree = {
   "test/lab/host.ts": ["a-test-tool"],
 };
 
-/** By the name of the rule that each breaks, in its first file. */
+/** Keyed by the rule that the first file of each violates. */
 const wrong: Readonly<Record<string, Tree>> = {
   "no-cycles": { "src/lib/one.ts": ["src/lib/other.ts"], "src/lib/other.ts": ["src/lib/one.ts"] },
   "no-cycles-in-tests": { "test/lab/one.ts": ["test/lab/other.ts"], "test/lab/other.ts": ["test/lab/one.ts"] },
@@ -62,7 +62,7 @@ const write = (path: string, text: string): void => {
   writeFileSync(path, text);
 };
 
-/** Which rules `tree` breaks, each with the file that does; what it imports from outside is there. */
+/** Lists the rules that `tree` violates, each with the offending file. Its external imports are provided. */
 function judge(name: string, tree: Tree): readonly string[] {
   const place = join(directory, name);
   const [dependencies, devDependencies] = [{ koffi: "1.0.0", zod: "1.0.0" }, { "a-test-tool": "1.0.0" }];
@@ -86,7 +86,7 @@ function judge(name: string, tree: Tree): readonly string[] {
   return summary.violations.map(({ from, rule }) => `${rule.name}: ${from}`).sort();
 }
 
-test("what is right passes", () => {
+test("valid imports pass", () => {
   expect(judge("right", rightTree)).toEqual([]);
 });
 

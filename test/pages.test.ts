@@ -144,7 +144,7 @@ const findByProgram: Readonly<Record<string, FindMistake>> = {
   "--set": (words) => findHelmMistake(["--set", ...words], ""),
 };
 
-/** What is wrong with a command on a page; undefined when it is right, or no command that can be checked. */
+/** Returns the error in a documented command, or undefined if it is valid or cannot be checked. */
 function findMistake(line: string): string | undefined {
   const [, variable, command = ""] = /^(TWINRUN_\w+)=\S+ (.*)/.exec(line) ?? [];
   if (variable !== undefined) {
@@ -342,7 +342,7 @@ test("texts for users name a thing again instead of pointing at it", () => {
   );
 });
 
-test("the watchdog takes the configuration that its page shows", () => {
+test("the watchdog accepts the configuration that its page shows", () => {
   const [, sample = ""] =
     /^# \/etc\/twinrun\/watchdog[.]yaml\n(.*?)^```/ms.exec(read("docs/guides/monitoring/alerting.md").text) ?? [];
   expect(() => parseWatchdogConfig(parse(sample), "the sample")).not.toThrow();
@@ -352,12 +352,12 @@ describe("the page about troubleshooting", () => {
   const { text } = read("docs/troubleshooting/conditions.md");
   const readSection = (heading: string): string =>
     text.split(/^#+ /m).find((part) => part.startsWith(`${heading}\n`)) ?? "";
-  /** First cells with all that they name, of rows that say what to do. */
+  /** The names in the first cell of each row that has a remedy. */
   const listReasons = (section: string): readonly string[] =>
     [...section.matchAll(/^[|]([^|]*`[^|]*)[|]\s*\S[^|]*[|]$/gm)].flatMap(([, cell = ""]) => listSpans(cell));
 
   test.each(Object.entries(PROTECTED_VM_REASONS))("has a remedy for every reason of %s", (type, reasons) => {
-    // The same for all, so it stands before them.
+    // This one applies to all conditions, so the page lists it first.
     const own = reasons.filter((reason) => reason !== "NotReported");
     expect([...listReasons(readSection(type))].sort()).toEqual([...own].sort());
     expect(readSection("Conditions of a ProtectedVM")).toContain("`NotReported`");
@@ -383,7 +383,7 @@ describe("the page about troubleshooting", () => {
     expect(found.sort()).toEqual(known.sort());
   });
 
-  test("has the exit statuses that the program has, in its words", () => {
+  test("lists the CLI's exit statuses with their descriptions", () => {
     const rows = [...readSection("Exit statuses of `kubectl twinrun`").matchAll(/^[|] ([0-9]+) [|] (.*) [|]$/gm)];
     const said = Object.fromEntries(rows.map(([, status = "", means = ""]) => [status, means.replaceAll("`", "")]));
     for (const { status, means } of Object.values(EXIT_STATUSES)) {

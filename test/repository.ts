@@ -8,7 +8,7 @@ export type TextFile = { readonly path: string; readonly text: string };
 
 export const root = join(import.meta.dirname, "..");
 
-/** What git tracks and what it would track: a new file is checked before it is committed. */
+/** Tracked and untracked files, so that a new file is checked before it is committed. */
 export const paths = execFileSync("git", ["ls-files", "-z", "--cached", "--others", "--exclude-standard"], {
   cwd: root,
 })

@@ -87,7 +87,7 @@ const model: Shard = {
   ],
 };
 
-/** What `.ci/run` runs after `make lint` and `make test`. All of it together has 50 minutes. */
+/** The shards that `.ci/run` runs after `make lint` and `make test`. The total budget is 50 minutes. */
 const inCi: readonly Shard[] = [
   {
     name: "system",

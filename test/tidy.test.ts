@@ -1,4 +1,4 @@
-/** The repository checks itself: names, widths, layout, and that nothing in it is dead or belongs to one machine only. */
+/** Repository hygiene: names, line widths, layout, dead code and machine-specific paths. */
 import { dirname, posix } from "node:path";
 import { describe, expect, test } from "@jest/globals";
 import ts from "typescript";
@@ -23,7 +23,7 @@ const READ_BY_TESTS = new Set([
 describe("names", () => {
   const banned = /^(handle|process|do|manage)(?![a-z])/;
 
-  test("no function is called by a verb that says nothing", () => {
+  test("no function name starts with a vague verb", () => {
     expectNone(
       sources.flatMap((file) =>
         listFunctionNames(file)
@@ -55,7 +55,7 @@ describe("names", () => {
     expectNone(sources.map(({ path }) => posix.basename(path)).filter((name) => !form.test(name)));
   });
 
-  test("a name that src exports stands in one file, so that it has one meaning", () => {
+  test("a name that src exports is unique, so that it has one meaning", () => {
     const files = new Map<string, string[]>();
     for (const file of sources.filter(({ path }) => /^src\/.*(?<![.]test)[.]tsx?$/.test(path))) {
       for (const name of listExports(file)) {
@@ -66,7 +66,7 @@ describe("names", () => {
     expectNone(shared.map(([name, paths]) => `${name}: ${paths.join(", ")}`));
   });
 
-  test("no barrels and no folders for leftovers", () => {
+  test("no barrel files and no catch-all directories", () => {
     expectNone(paths.filter((path) => /(^|\/)index[.]ts$/.test(path)));
     expectNone(paths.filter((path) => /(^|\/)(utils?|helpers?|common|types|misc)\//.test(path)));
   });
@@ -75,15 +75,14 @@ describe("names", () => {
 describe("text", () => {
   test("no line is too wide", () => {
     const code = texts.filter(({ path }) => /[.](ts|mjs|js|sh|pl|c|h|json|yaml)$|^Makefile$/.test(path));
-    // Prettier keeps code within 120. Comments may go a little further, and a message to people stays in one piece, so that
-    // who reads it can find it.
+    // Prettier keeps code within 120. Comments may be slightly longer, and messages stay on one line to be searchable.
     const isMessage = (line: string): boolean => /(["'`])(?:(?!\1).){50,}\1/.test(line);
     expectNone(listLines(code, (line) => line.length > 134 && !isMessage(line)));
     // A table's row or a link cannot be broken.
     expectNone(listLines(markdown, (line) => line.length > 134 && !/^\s*[|]|https?:/.test(line)));
   });
 
-  test("what is left to do has the number of an issue", () => {
+  test("every to-do marker has an issue number", () => {
     const note = new RegExp(`\\b(${["TO" + "DO", "FIX" + "ME", "X" + "XX"].join("|")})\\b(?![(]#[0-9]+[)])`);
     expectNone(listLines(texts, (line) => note.test(line)));
   });
@@ -95,7 +94,7 @@ describe("text", () => {
     expectNone(untitled.map(({ path }) => path));
   });
 
-  test("nothing names a place of one machine or a package registry", () => {
+  test("no file names a machine-specific path or a package registry", () => {
     const place = new RegExp(`(^|[\\s"'\`=:(])/(${["wo" + "rk", "ro" + "ot", "ho" + "me"].join("|")})/`);
     const hosts = ["registry[.]np" + "mjs", "deb[.]deb" + "ian[.]org", "py" + "pi[.]org", "proxy[.]gol" + "ang[.]org"];
     const lock = read("package-lock.json");
@@ -106,7 +105,7 @@ describe("text", () => {
 });
 
 describe("samples", () => {
-  test("the sample files are what the agent takes, and belong together", () => {
+  test("the agent accepts the sample files, and they are consistent", () => {
     const load = (name: string): unknown => parse(read(`config/samples/${name}`).text);
     const agent = parseAgentConfig(load("agent.yaml"), "agent.yaml");
     const [guest] = parseAssignments(load("assignments.yaml"), "assignments.yaml");
@@ -121,7 +120,7 @@ describe("layout", () => {
     expect(JSON.parse(read("package.json").text)).toMatchObject({ license: "Apache-2.0" });
   });
 
-  test("the top level holds what it is meant to hold", () => {
+  test("the top level has only the expected entries", () => {
     const top = new Set(paths.map((path) => path.split("/")[0] ?? "").filter((name) => !name.startsWith(".")));
     const pages = ["CHANGELOG.md", "CONTRIBUTING.md", "LICENSE", "README.md", "SECURITY.md", "docs"];
     const meant = [...pages, "Makefile", "charts", "config", "crds", "package-lock.json", "package.json"];
@@ -214,7 +213,7 @@ function listExports({ path, text }: TextFile): string[] {
     });
 }
 
-/** `path name` of each thing that `file` imports of another file of ours; of a namespace, what it uses of it. */
+/** Lists `path name` for each import from another project file. For a namespace import, lists the members used. */
 function listImportedNames({ path, text }: TextFile): string[] {
   const { statements } = ts.createSourceFile(path, text, ts.ScriptTarget.Latest, false);
   const later = [...text.matchAll(/await import\("([^"]+)"\)\)[.](\w+)/g)].map(

@@ -1,6 +1,6 @@
 /**
- * Bytes that no engine of ours sends: each is refused with a Failure of the right code, and none makes the decoder
- * reserve more than the limit of a frame. The corpus is a table rather than files: a row says what is wrong with it.
+ * Fuzz tests of the frame decoder. Invalid input is rejected with a Failure of the right code, and never allocates more
+ * than the frame limit. The corpus is a table instead of files, so that each row can describe its defect.
  */
 import { describe, expect, test } from "@jest/globals";
 import fc from "fast-check";
@@ -14,7 +14,7 @@ const MIB = 1024 * 1024;
 
 type Header = { magic?: string; version?: number; flags?: number; epoch?: number; epochHigh?: number; length?: number };
 
-/** A frame by hand, for the encoders refuse to make these. `length` is that of the payload unless it is given. */
+/** Builds a frame by hand, because the encoders reject these values. `length` defaults to that of the payload. */
 function frame(type: number, payload: readonly Uint8Array[], header: Header = {}): Uint8Array {
   const body = Buffer.concat(payload);
   const {
@@ -37,7 +37,7 @@ const some = (count: number): Uint8Array => new Uint8Array(count).fill(1);
 const disk = (number: number): Buffer => u8(number, 0, 0, 0, 0, 0, 0, 0);
 const json = (text: string): Buffer => Buffer.from(text);
 
-test("what is just within bounds is no failure", () => {
+test("values at the limits are accepted", () => {
   const good = [
     frame(3, [u32(1, 1, 0xffffffff)]),
     frame(4, [disk(255), u64(2n ** 52n), some(1)], { epoch: 0xffffffff, epochHigh: 0xffff }),
@@ -224,7 +224,7 @@ describe("corpus", () => {
   });
 });
 
-/** What the decoder refuses in these chunks; anything else that is thrown comes through and fails the test. */
+/** Returns the decoder's Failure for these chunks. Any other error propagates and fails the test. */
 function findFailure(chunks: readonly Uint8Array[]): Failure<{ code: string }> | undefined {
   const decoder = new FrameDecoder();
   try {

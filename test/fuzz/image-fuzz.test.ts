@@ -1,4 +1,4 @@
-/** Files that nobody made in good faith: a parser takes them or refuses them with an ImageFailure, soon, and does nothing else. */
+/** Fuzz tests of the image parsers: malicious input is promptly accepted or rejected with an ImageFailure. */
 import { expect, test } from "@jest/globals";
 import fc from "fast-check";
 import { ImageFailure } from "../../src/transfer/core/image-failure.ts";
@@ -20,7 +20,7 @@ function expectFailureOrNothing(read: () => unknown): void {
   }
 }
 
-/** Random bytes, most often behind the beginning of something known. */
+/** Random bytes, usually after a known signature. */
 const anyHead = fc
   .tuple(
     fc.constantFrom("", "QFI\xfb\0\0\0\x02", "QFI\xfb\0\0\0\x03", "KDMV", "\x1f\x8b", "# Disk Desc", "conectix"),
@@ -37,7 +37,7 @@ const anyHead = fc
     return new Uint8Array(head);
   });
 
-test("heads of images", () => {
+test("image headers", () => {
   fc.assert(
     fc.property(anyHead, fc.maxSafeNat(), (head, fileBytes) => {
       expectFailureOrNothing(() => parseImageHeader({ name: "disk", head, tail: head.subarray(-512), fileBytes }));
@@ -46,7 +46,7 @@ test("heads of images", () => {
   );
 });
 
-test("headers of tars, good ones with bytes changed", () => {
+test("mutated tar headers", () => {
   const changes = fc.array(fc.tuple(fc.nat(511), fc.nat(255)), { maxLength: 6 });
   fc.assert(
     fc.property(fc.string(), fc.maxSafeNat(), changes, fc.boolean(), (name, bytes, changed, mends) => {
@@ -97,7 +97,7 @@ test("an OVF nested deeply is read or refused, and does not exhaust the stack", 
   }
 });
 
-test("manifests, pax headers and what qemu-img says", () => {
+test("manifests, pax headers and qemu-img output", () => {
   fc.assert(
     fc.property(fc.string(), fc.json(), fc.nat(), (text, json, bytes) => {
       const said: unknown = JSON.parse(json);

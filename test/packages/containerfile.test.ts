@@ -1,4 +1,4 @@
-/** What can be said of the Containerfile without building it, which only the shard `release` does. */
+/** Static checks of the Containerfile. Only the shard `release` builds it. */
 import { expect, test } from "@jest/globals";
 import { expectNone, paths, read } from "../repository.ts";
 

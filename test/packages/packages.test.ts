@@ -1,4 +1,4 @@
-/** What people install without a checkout, used as they do: from an empty folder, with nothing of this checkout. */
+/** The installable packages, used from an empty directory without access to this checkout. */
 import { afterAll, beforeAll, describe, expect, test } from "@jest/globals";
 import { execFileSync, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -66,7 +66,7 @@ describe("the npm package", () => {
     expect(shrinkwrap.packages).not.toHaveProperty(["node_modules/jest"]);
   });
 
-  test("has the console's pages with the production build of React, whatever NODE_ENV it was made under", () => {
+  test("has the console's pages with the production build of React, whatever NODE_ENV it was built under", () => {
     const assets = join(installation, "node_modules/twinrun/build/console/assets");
     const isMinified = (name: string): boolean => readFileSync(join(assets, name)).includes("Minified React error");
     expect(readdirSync(assets).some(isMinified)).toBe(true);

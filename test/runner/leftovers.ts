@@ -1,8 +1,8 @@
 /**
- * What a test run left on the machine: its processes, and labs, namespaces and QEMUs that belong to nobody any more.
+ * Leak detection after a test run: its remaining processes, and orphaned labs, namespaces and QEMUs.
  *
- * Processes of the run are known by an environment variable that every descendant inherits. QEMU gets an environment of the
- * agent's making; it names the run directory, and a QEMU whose run directory is gone is nobody's.
+ * The run's processes are identified by an inherited environment variable. QEMU gets its environment from the agent
+ * instead. That names the run directory, and a QEMU whose run directory is gone is an orphan.
  */
 import { existsSync, readFileSync, readdirSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -12,10 +12,10 @@ const runDirectory = "TWINRUN_RUN_DIRECTORY";
 
 const graceMs = 5_000;
 
-/** One line for each thing that is left now. */
+/** Lists the current leftovers, one line each. */
 export const listLeft = (run: string): string[] => [...listProcesses(run), ...listNamespaces()];
 
-/** The same after a while for what still ends by itself, without what was there `before` the run. */
+/** Lists the leftovers after a grace period, except those that existed `before` the run. */
 export async function listLeftovers(run: string, before: readonly string[]): Promise<readonly string[]> {
   const deadlineMs = Date.now() + graceMs;
   for (;;) {
@@ -27,13 +27,13 @@ export async function listLeftovers(run: string, before: readonly string[]): Pro
   }
 }
 
-/** Of a run that is cut off: a worker whose parent is gone would finish its test first. */
+/** Kills the processes of an interrupted run. An orphaned worker would otherwise finish its test first. */
 export function killProcesses(run: string): void {
   for (const pid of listPids((environment) => isOf(environment, run))) {
     try {
       process.kill(pid, "SIGKILL");
     } catch {
-      // It has ended by itself.
+      // It has already exited.
     }
   }
 }
@@ -54,7 +54,7 @@ const listPids = (isWanted: (environment: readonly string[]) => boolean): readon
     .filter((pid) => isWanted(readLines(`/proc/${pid}/environ`)))
     .map(Number);
 
-/** Namespaces of labs and of control planes are called after the process that made them (test/lab/hosts.ts). */
+/** Namespaces of labs and of control planes are named after the process that created them (test/lab/hosts.ts). */
 function listNamespaces(): string[] {
   const names = existsSync("/run/netns") ? readdirSync("/run/netns") : [];
   return names.flatMap((name) => {
@@ -68,6 +68,6 @@ function readLines(path: string): string[] {
   try {
     return readFileSync(path, "utf8").split("\0").filter(Boolean);
   } catch {
-    return []; // It ended while we looked, or is not ours to look into.
+    return []; // The process has exited, or access is denied.
   }
 }

@@ -1,4 +1,4 @@
-/** Which shards run again, in a small git repository. */
+/** Selection of the shards to rerun, in a small git repository. */
 import { afterEach, beforeEach, expect, test } from "@jest/globals";
 import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";

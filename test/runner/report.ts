@@ -7,7 +7,7 @@ import { type ShardRecord } from "./records.ts";
 export type ShardResult = { readonly name: string; readonly seconds: number; readonly files: readonly FileResult[] };
 
 const SHARD_BUDGET_SECONDS = 30 * 60;
-/** All messages together get about so many lines; each has at least two. */
+/** All messages together get about this many lines; each has at least two. */
 const MESSAGE_LINES = 40;
 const MESSAGE_COLUMNS = 200;
 

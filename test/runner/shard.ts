@@ -1,4 +1,4 @@
-/** What a shard consists of, and which files it runs and depends on. The shards themselves are in test/shards.ts. */
+/** Shard types, and the files that a shard runs and depends on. The shards themselves are in test/shards.ts. */
 import { globSync } from "node:fs";
 import { resolve } from "node:path";
 
